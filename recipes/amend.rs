@@ -150,13 +150,14 @@ fn upgrade<L: Ledger>(
 ) -> Result<AmendOutcome, L::Fault> {
     let writer = Place::Writer { prefix: prefix.clone() };
     if let Some(own) = held(&writer, &kv, ledger)? {
-        let Some(shared) = record.shared.take() else {
+        if record.shared.take().is_none() {
             return Ok(AmendOutcome::Amended { token: own.create_revision, value: kv.value });
-        };
+        }
         if writer.claim_counts(ledger)?.holders > 1 {
             return Ok(AmendOutcome::NotPossible);
         }
-        if let Some(marker) = ledger.get(shared.as_bytes())? {
+        // Not the key in the record, because another client of the lock can have written any key there.
+        if let Some(marker) = ledger.get(&contender_key(&sharers(prefix), kv.lease))? {
             ledger.delete(&marker.key)?;
         }
         return finish(kv, &record, own.create_revision, ledger);

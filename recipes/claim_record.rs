@@ -10,8 +10,16 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use crate::RecordBound;
+
 /// Maximum number of places of one claim.
 pub const PLACES_MAX: usize = 64;
+
+/// Bound of a record. The largest one has 256 holds, 64 keys with escaped names, and 4096 bytes of `meta`.
+pub(crate) const CLAIM_BOUND: RecordBound = RecordBound { bytes: 256 * 1024, values: 4096 };
+
+/// Beginning of the value of a lock that stays taken: [`crate::is_ended`] reads no further.
+pub(crate) const ENDED: &[u8] = b"{\"ended\":true";
 
 /// Beginning of a value that requests permits: [`weight_of`] reads no further.
 const PERMITS: &[u8] = b"{\"permits\":";
@@ -50,8 +58,8 @@ impl ClaimRecord {
     /// Parses a value. No claim has more than [`PLACES_MAX`] keys, so a value that lists more counts as unreadable.
     #[must_use]
     pub fn read(value: &[u8]) -> Self {
-        let record = serde_json::from_slice(value).ok();
-        record.filter(|record: &Self| record.keys.len() <= PLACES_MAX).unwrap_or_default()
+        let record = CLAIM_BOUND.read(value).filter(|record: &Self| record.keys.len() <= PLACES_MAX);
+        record.unwrap_or_else(|| Self { ended: value.starts_with(ENDED), ..Self::default() })
     }
 
     /// The value of the record. It is empty when all fields are, like the value that etcd's clients write.

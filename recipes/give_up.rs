@@ -14,11 +14,12 @@
 //! session may have returned that before this request's member has applied it; in that case the claim stays.
 
 use bytes::Bytes;
-use model::{KeyValue, LeaseId, Revision, Right, wire};
+use model::{KeyValue, LeaseId, Revision, Right, namespace_of, wire};
 
-use crate::claim_place::place_list;
+use crate::claim_place::{contender_key, place_list, sharers, writers};
 use crate::claim_record::PLACES_MAX;
 use crate::invalid::{Invalid, check_key};
+use crate::names::VERBATIM_NAMESPACE;
 use crate::permission::{Owner, RequiredPermission};
 use crate::{ClaimRecord, ClaimStatus, Ledger, Place};
 
@@ -198,18 +199,31 @@ fn waits<L: Ledger>(places: &[Place], lease: LeaseId, ledger: &mut L) -> Result<
     Ok(Some(waits))
 }
 
-/// All existing keys of the claim. Of those that its record lists, only keys on the claim's lease belong to it.
+/// All existing keys of the claim.
 fn keys_of<L: Ledger>(kv: &KeyValue, record: &ClaimRecord, ledger: &L) -> Result<Vec<Bytes>, L::Fault> {
     let mut keys = vec![kv.key.clone()];
     for key in record.keys.iter().chain(&record.shared) {
         let other = ledger.get(key.as_bytes())?;
-        if let Some(other) = other.filter(|other| kv.lease.is_some() && other.lease == kv.lease)
+        if let Some(other) = other.filter(|other| belongs_to(other, kv))
             && !keys.contains(&other.key)
         {
             keys.push(other.key);
         }
     }
     Ok(keys)
+}
+
+/// Whether a key that a record lists is a part of its claim. Another client of the lock can have written the list, and must not
+/// reach the session's keys in other namespaces by it.
+fn belongs_to(listed: &KeyValue, record: &KeyValue) -> bool {
+    let [own, other] = [record, listed].map(|kv| namespace_of(&kv.key).map(|(namespace, _)| namespace));
+    // Upgrades and downgrades add keys. With a name that is an etcd prefix, they lie in any namespace.
+    let is_added = || {
+        let ends_with = |folder: Bytes| listed.key.ends_with(&contender_key(&folder, record.lease));
+        own == Some(VERBATIM_NAMESPACE.as_bytes()) && (ends_with(writers(b"/")) || ends_with(sharers(b"/")))
+    };
+    let is_near = listed.create_revision == record.create_revision || own == other || is_added();
+    record.lease.is_some() && listed.lease == record.lease && is_near
 }
 
 #[cfg(test)]

@@ -136,6 +136,8 @@ impl Idempotent {
                 (&self.command, &outcome)
                 && let Some(command) = asked_again(command, *lease, generation)
             {
+                // A client that may write the record can name any session there.
+                ledger.permit(command.permission().owner)?;
                 return apply(&command, ledger).map(IdempotentOutcome::First);
             }
             return Ok(IdempotentOutcome::Before { revision, outcome });

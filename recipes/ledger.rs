@@ -8,7 +8,7 @@
 use bytes::Bytes;
 use model::{KeyRange, KeyValue, LeaseId, Revision};
 
-use crate::Queue;
+use crate::{Owner, Queue};
 
 /// Reads and writes of a command while it is applied.
 pub trait Ledger {
@@ -47,6 +47,15 @@ pub trait Ledger {
     ///
     /// A local failure; pass it on.
     fn available_messages(&mut self, messages: &Bytes, holds: &Bytes) -> Result<&Queue, Self::Fault>;
+
+    /// Refuses a client that may not act for this session.
+    ///
+    /// # Errors
+    ///
+    /// The refusal; pass it on.
+    fn permit(&mut self, _owner: Owner<'_>) -> Result<(), Self::Fault> {
+        Ok(())
+    }
 
     /// Refuses a client that may not take part with this key: the command will write it later.
     ///

@@ -17,6 +17,7 @@ mod permission;
 mod queue;
 mod resource_kind;
 mod session;
+mod stored_json;
 
 mod amend;
 mod claim;
@@ -52,7 +53,9 @@ pub use guard::{GUARDS_MAX, Guard, broken_guard, decode_guards, encode_guards};
 pub use idempotency::{Idempotent, IdempotentOutcome, RECORDS_MAX, was_answered};
 pub use invalid::{Invalid, TTL_SECONDS_MAX};
 pub use ledger::Ledger;
-pub use lock_delay::{LOCK_DELAY_SECONDS_MAX, LockDelay, SESSION_RECORDS, ended, is_ended, is_session_record};
+pub use lock_delay::{
+    LOCK_DELAY_SECONDS_MAX, LockDelay, SESSION_BOUND, SESSION_RECORDS, ended, is_ended, is_session_record,
+};
 pub use model::CodecError;
 pub use notify::{Notify, NotifyOutcome};
 pub use permission::{Owner, RequiredPermission};
@@ -62,3 +65,4 @@ pub use resource_counts::{InUse, ResourceCounts};
 pub use resource_kind::{ResourceKind, is_managed};
 pub use semaphore::{LimitOutcome, SemaphoreLimit, SetLimit};
 pub use session::{OpenSession, Session, SessionOutcome, SessionRecord};
+pub use stored_json::{RecordBound, json_memory};

@@ -11,16 +11,17 @@ use bytes::Bytes;
 use model::LeaseId;
 use serde::{Deserialize, Serialize};
 
-use crate::{ClaimRecord, contender_key};
+use crate::claim_record::{CLAIM_BOUND, ENDED};
+use crate::{RecordBound, contender_key};
 
 /// Common prefix of the keys of session records, before the session's id.
 pub const SESSION_RECORDS: &str = "/_sessions/";
 
+/// Bound of a session's record. The largest one has a name and 64 labels, with 256 bytes in each text.
+pub const SESSION_BOUND: RecordBound = RecordBound { bytes: 80 * 1024, values: 128 };
+
 /// Maximum lock delay in seconds.
 pub const LOCK_DELAY_SECONDS_MAX: u32 = 60;
-
-/// Beginning of the value of a lock that stays taken: [`is_ended`] reads no further.
-const ENDED: &[u8] = b"{\"ended\":true";
 
 /// The locks of a session that stay taken, and the delay. It is part of the session's record.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -41,7 +42,7 @@ impl LockDelay {
     /// Parses the record of a session. Other clients may write anything there; unusable values count as none.
     #[must_use]
     pub fn read(record: &[u8]) -> Option<Self> {
-        let delay = serde_json::from_slice::<Record>(record).ok()?.lock_delay?;
+        let delay = SESSION_BOUND.read::<Record>(record)?.lock_delay?;
         let is_meant = (1..=LOCK_DELAY_SECONDS_MAX).contains(&delay.seconds) && !delay.locks.is_empty();
         is_meant.then_some(delay)
     }
@@ -64,10 +65,17 @@ pub fn is_session_record(key: &[u8], lease: LeaseId) -> bool {
     key[..folder_end].ends_with(SESSION_RECORDS.as_bytes()) && contender_key(&key[..folder_end], lease) == key
 }
 
-/// The value of a claim that outlives its session.
+/// The value of a claim that outlives its session. One session can have thousands of claims, so this function does not
+/// parse the value.
 #[must_use]
 pub fn ended(value: &[u8]) -> Bytes {
-    ClaimRecord { ended: true, ..ClaimRecord::read(value) }.write()
+    if is_ended(value) {
+        Bytes::copy_from_slice(value)
+    } else if value.starts_with(b"{\"") && value.len() <= CLAIM_BOUND.bytes {
+        [ENDED, b",", &value[1..]].concat().into()
+    } else {
+        [ENDED, b"}"].concat().into()
+    }
 }
 
 /// Whether a claim with this value has outlived its session: the lock is taken, but no session holds it.
@@ -79,6 +87,7 @@ pub fn is_ended(value: &[u8]) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::ClaimRecord;
 
     #[test]
     fn only_valid_records_have_a_delay() {
@@ -111,10 +120,10 @@ mod tests {
 
     #[test]
     fn a_lock_that_stays_is_marked_and_keeps_its_record() {
-        for value in [&b""[..], b"text", br#"{"holds":["a"],"meta":{"pod":"a"}}"#] {
+        for value in [&b""[..], b"text", b"{\"broken", br#"{"holds":["a"],"meta":{"pod":"a"}}"#] {
             assert!(!is_ended(value));
             assert!(is_ended(&ended(value)));
-            assert_eq!(ClaimRecord::read(&ended(value)).meta, ClaimRecord::read(value).meta);
+            assert_eq!(ClaimRecord::read(&ended(value)), ClaimRecord { ended: true, ..ClaimRecord::read(value) });
         }
     }
 }

@@ -24,7 +24,7 @@ const NAME_BYTES_MAX: usize = 512;
 const DEFAULT_NAMESPACE: &str = "default";
 
 /// The namespace in which names are prefixes of etcd keys.
-const VERBATIM_NAMESPACE: &str = "-";
+pub(crate) const VERBATIM_NAMESPACE: &str = "-";
 
 /// Reason why a name is invalid, as a sentence for people.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]

@@ -9,7 +9,7 @@ use model::{LeaseId, Revision, wire};
 use serde::{Deserialize, Serialize};
 
 use crate::invalid::{Invalid, check_key};
-use crate::{Ledger, Queue};
+use crate::{Ledger, Queue, RecordBound};
 
 /// Content of the key of a semaphore's limit.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -45,7 +45,7 @@ impl SemaphoreLimit {
     /// The limit in a value. An unreadable value is a limit of zero.
     #[must_use]
     pub fn read(value: &[u8]) -> Self {
-        serde_json::from_slice(value).unwrap_or_default()
+        RecordBound::SMALL.read(value).unwrap_or_default()
     }
 
     fn write(self) -> Bytes {

@@ -17,7 +17,18 @@ use bytes::Bytes;
 use model::KeyValue;
 use serde::{Deserialize, Serialize};
 
+use super::keys::ITEMS_MAX;
 use super::write::Write;
+use crate::RecordBound;
+
+/// Bound of an item's metadata. It is low, because one command can read the metadata of all items.
+const META_BOUND: RecordBound = RecordBound { bytes: 4096, values: 16 };
+
+/// Number of characters of an author's name that the metadata keeps, so that it stays within its bound.
+const AUTHOR_CHARS_MAX: usize = 512;
+
+/// Bound of a release. Each item has at most four values.
+const RELEASE_BOUND: RecordBound = RecordBound { bytes: usize::MAX, values: 5 * ITEMS_MAX };
 
 /// An item: bytes with a media type.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -98,7 +109,7 @@ impl ItemMeta {
     #[must_use]
     pub fn of(item: &KeyValue, meta: Option<&KeyValue>) -> Option<Self> {
         let meta = meta.filter(|meta| meta.mod_revision >= item.create_revision)?;
-        Some(serde_json::from_slice(&meta.value).unwrap_or_default())
+        Some(META_BOUND.read(&meta.value).unwrap_or_default())
     }
 
     fn write(&self) -> Bytes {
@@ -119,7 +130,8 @@ impl Write {
     /// The writes that put an item into a draft. They use the media type of `item`, not that of `meta`.
     #[must_use]
     pub fn item(key: &str, item: &Item, meta: &ItemMeta) -> [Self; 2] {
-        let meta = ItemMeta { content_type: item.content_type.clone(), ..meta.clone() };
+        let author = meta.author.chars().take(AUTHOR_CHARS_MAX).collect();
+        let meta = ItemMeta { content_type: item.content_type.clone(), author, at_ms: meta.at_ms };
         [
             Self { key: format!("items/{key}").into(), value: Some(item.value.clone()) },
             Self { key: format!("meta/{key}").into(), value: Some(meta.write()) },
@@ -137,7 +149,7 @@ impl Content {
     /// The content in the value of a release's key; `None` for foreign values.
     #[must_use]
     pub fn read(value: &[u8]) -> Option<Self> {
-        serde_json::from_slice(value).ok()
+        RELEASE_BOUND.read(value)
     }
 
     /// The value of a release's key.

@@ -15,8 +15,8 @@ use super::item::TakenBack;
 use super::keys::{acks_prefix, below, label_key};
 use super::rollout_timer::{self, Timer, Wait};
 use super::write::{Write, read_before, write_all};
-use crate::Ledger;
 use crate::invalid::Invalid;
+use crate::{Ledger, RecordBound};
 
 /// Maximum number of a plan's steps, and of a step's labels.
 const PARTS_MAX: usize = 64;
@@ -27,6 +27,9 @@ const FORGOTTEN_MAX: usize = 2;
 
 /// Maximum size of a rollout that the metrics count.
 const MEASURED_BYTES_MAX: usize = 64 * 1024;
+
+/// Bound of a rollout. The largest one has 64 steps with 64 labels each, and the keys of the items of two releases.
+const ROLLOUT_BOUND: RecordBound = RecordBound { bytes: usize::MAX, values: 32 * 1024 };
 
 /// Plan of a rollout.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -232,7 +235,7 @@ impl Rollout {
     /// The rollout in the value of a set's key `rollout`; `None` for foreign values.
     #[must_use]
     pub fn parse(value: &[u8]) -> Option<Self> {
-        let rollout: Self = serde_json::from_slice(value).ok()?;
+        let rollout: Self = ROLLOUT_BOUND.read(value)?;
         let is_at_a_step = rollout.step < rollout.plan.steps.len().max(1);
         (rollout.plan.check().is_ok() && is_at_a_step).then_some(rollout)
     }

@@ -14,7 +14,7 @@ use model::{KeyValue, LeaseId};
 use serde::{Deserialize, Serialize};
 
 use super::keys::timer_key;
-use crate::Ledger;
+use crate::{Ledger, RecordBound};
 
 /// The wait of a rollout.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -42,7 +42,7 @@ impl Wait {
     /// The time in the value of a timer that has no other content; `None` for foreign values.
     #[must_use]
     pub fn parse(value: &[u8]) -> Option<Self> {
-        serde_json::from_slice(value).ok()
+        RecordBound::SMALL.read(value)
     }
 
     pub(crate) fn write(self) -> Bytes {
@@ -54,7 +54,7 @@ impl Timer {
     /// The timer in the value of its key; `None` for foreign values.
     #[must_use]
     pub fn parse(value: &[u8]) -> Option<Self> {
-        serde_json::from_slice(value).ok()
+        RecordBound::SMALL.read(value)
     }
 
     fn write(&self) -> Bytes {

@@ -24,7 +24,7 @@ use super::keys::{NoSession, absent, below, write};
 use crate::invalid::{Invalid, check_key};
 use crate::permission::{Owner, RequiredPermission};
 use crate::session::check_lease;
-use crate::{Ledger, Session, contender_key};
+use crate::{Ledger, RecordBound, Session, contender_key};
 
 /// Part of the keys of all priority elections, before their names. The state machine recognises a leadership by it.
 const ELECTIONS: &[u8] = b"/priority-elections/";
@@ -33,6 +33,10 @@ const ELECTIONS: &[u8] = b"/priority-elections/";
 pub(super) const CANDIDATES: &[u8] = b"candidates/";
 
 const LEADER: &[u8] = b"leader";
+
+/// Bound of the line of JSON in a candidate's value: a priority, and a media type of 256 bytes. It is low, because one
+/// command reads all candidates.
+const LINE_BOUND: RecordBound = RecordBound { bytes: 640, values: 8 };
 
 /// Value of a candidate's key.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -52,8 +56,8 @@ impl Candidate {
     /// The candidate in the value of a key. A foreign value counts as a proclamation without priority.
     #[must_use]
     pub fn read(stored: &Bytes) -> Self {
-        let line = stored.iter().position(|byte| *byte == b'\n');
-        let known = line.and_then(|end| Some((end, serde_json::from_slice::<Self>(&stored[..end]).ok()?)));
+        let line = stored.iter().take(LINE_BOUND.bytes).position(|byte| *byte == b'\n');
+        let known = line.and_then(|end| Some((end, LINE_BOUND.read::<Self>(&stored[..end])?)));
         match known {
             Some((end, candidate)) => Self { value: stored.slice(end + 1..), ..candidate },
             None => Self { value: stored.clone(), ..Self::default() },

@@ -16,9 +16,9 @@ use serde::{Deserialize, Serialize};
 
 use super::keys::below;
 use super::work_queue::{ID_BYTES, id};
-use crate::Ledger;
 use crate::config::{Wait, timer_key};
 use crate::invalid::{Invalid, check_key};
+use crate::{Ledger, RecordBound};
 
 /// A schedule with its state.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -97,7 +97,7 @@ impl Schedule {
     /// The schedule in the value of its key; `None` for foreign values.
     #[must_use]
     pub fn read(value: &[u8]) -> Option<Self> {
-        serde_json::from_slice(value).ok()
+        RecordBound::SMALL.read(value)
     }
 
     fn write(&self) -> Bytes {

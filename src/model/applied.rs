@@ -56,6 +56,8 @@ pub enum AuthChange {
         token: TokenDigest,
         /// Index of the entry that granted it, which is part of the token.
         index: LogIndex,
+        /// Revision of users and roles at which the password was checked.
+        auth_revision: u64,
     },
     /// All tokens of a user became invalid.
     TokensRevoked {

@@ -2,13 +2,13 @@
 //! depend on the number of its keys.
 
 use bytes::Bytes;
-use consensus::beside_other_tasks;
 use model::{Identity, KeyRange, KeyValue, RangeRequest, RangeResponse, Revision, Right, Rights};
-use state::{DataSize, PageBounds, ReadError, Reader};
+use state::{PageBounds, ReadError, Reader};
 
 use crate::auth::authentication::ReadPermission;
 use crate::error::Error;
-use crate::handle::{DELETED_AT_ONCE, Handle};
+use crate::handle::Handle;
+use crate::request_size::has_few_keys;
 
 /// Number of keys that are read together. Keys of a folder after the first one are skipped.
 const KEYS_AT_ONCE: usize = 64;
@@ -126,14 +126,8 @@ impl Handle {
         let may_read = |rights: &Rights| rights.may(Right::Read, &all.range);
         let permission = ReadPermission::check(self.auth().current(), identity, may_read)?;
         let reader = &self.context().reader;
-        let has_few_keys = all.revision == Revision::ZERO && reader.size_within(&all.range) == DataSize::default();
-        let part = if !has_few_keys {
-            self.read_aside(identity, read).await?
-        } else if reader.deleted_keys() < DELETED_AT_ONCE {
-            read(reader)?
-        } else {
-            beside_other_tasks(|| read(reader))?
-        };
+        let is_short = all.revision == Revision::ZERO && has_few_keys(reader, &all.range);
+        let part = if is_short { read(reader)? } else { self.read_aside(identity, read).await? };
         permission.check_again(&self.auth().current())?;
         Ok(part)
     }

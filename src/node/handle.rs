@@ -4,10 +4,9 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
 
 use bytes::Bytes;
-use consensus::{RaftMetrics, ReadIndexError, beside_other_tasks};
+use consensus::{RaftMetrics, ReadIndexError};
 use model::{
     ClusterId, Command, DeleteRequest, DeleteResponse, Identity, Limits, LogIndex, MemberId, Op, PutRequest,
     PutResponse, RangeRequest, RangeResponse, Revision, Right, Rights, Term, TxnRequest, TxnResponse,
@@ -15,7 +14,7 @@ use model::{
 use recipes::{Guard, InUse, Invalid, Recipe};
 use state::{Outcome, ReadError, Reader};
 use tokio::sync::{Notify, watch as latest};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, timeout};
 use watch::{HubHandle, WatchStream};
 
 use crate::auth::authentication::{Authentication, ReadPermission};
@@ -29,7 +28,7 @@ use crate::followed_keys::FollowedKeys;
 use crate::keyed_semaphore::KeyedSemaphore;
 use crate::leases::keeper::KeeperHandle;
 use crate::leases::session_streams::OpenStreams;
-use crate::long_requests::LongRequests;
+use crate::long_requests::{LongRequests, wait_for_store};
 use crate::maintenance::corruption::Comparison;
 use crate::metrics::Metrics;
 use crate::request_size::{self, ANSWER_BYTES_MAX, LARGE_KIB};
@@ -38,15 +37,6 @@ use crate::traffic::Traffic;
 /// Maximum number of keys that a range reads on the thread of its request; fewer if their values are long. Other requests wait for that, a
 /// fraction of a millisecond. Moving the read to another thread costs as much as reading a hundred keys.
 pub(crate) const KEYS_AT_ONCE: usize = 500;
-
-/// Number of deleted keys in the store that a range can pass without blocking its thread for long.
-pub(crate) const DELETED_AT_ONCE: u64 = 20_000;
-
-/// Number of deleted keys in the store beyond which writes with many keys wait until it has removed them.
-const DELETED_MAX: u64 = 1_000_000;
-
-/// Maximum time of that wait.
-const REMOVAL_TIME_MAX: Duration = Duration::from_secs(5);
 
 /// Maximum number of keys that a transaction reads on the thread of its request.
 const KEYS_OF_SHORT_TXN: usize = 8;
@@ -288,6 +278,7 @@ impl Handle {
     /// See [`Error`].
     pub async fn txn(&self, identity: Identity, txn: TxnRequest) -> Result<TxnResponse, Error> {
         txn.check(self.limits())?;
+        request_size::admit_counts(&self.context().reader, &txn, || self.is_root(&identity))?;
         self.context().metrics.txns.fetch_add(1, Ordering::Relaxed);
         if txn.is_read_only() {
             if !txn.is_serializable() {
@@ -350,9 +341,9 @@ impl Handle {
             return self.context().reader.range(&range).map_err(Error::from);
         }
         let reader = &self.context().reader;
-        let read = || reader.range_within(&range, KEYS_AT_ONCE);
-        let short = if reader.deleted_keys() < DELETED_AT_ONCE { read() } else { beside_other_tasks(read) };
-        if let Some(response) = short? {
+        if reader.skips_little(&range.range, range.revision)
+            && let Some(response) = reader.range_within(&range, KEYS_AT_ONCE)?
+        {
             return Ok(response);
         }
         let (mut turn, mut bytes_max) = (None, usize::MAX);
@@ -386,12 +377,18 @@ impl Handle {
         self.context().metrics.traffic.count_write();
         self.maintenance().admit_space(&command).await?;
         let size = request_size::admit(&self.context().reader, &command, || self.is_root(&identity))?;
-        if size < request_size::LONG {
+        if size < request_size::LONG && !request_size::scans_garbage(&self.context().reader, &command) {
             return self.context().proposer.propose(identity, command).await;
         }
-        let turn = timeout(self.inner.config.request_timeout(), self.inner.long_writes.acquire(&identity.user));
-        let turn = turn.await.map_err(|_elapsed| Unavailable::TooManyRequests)??;
-        self.wait_for_removal().await;
+        let turn = async {
+            let turn = self.inner.long_writes.acquire(&identity.user).await;
+            if !self.is_root(&identity) {
+                wait_for_store(&self.context().reader).await;
+            }
+            turn
+        };
+        let turn = timeout(self.inner.config.request_timeout(), turn).await;
+        let turn = turn.map_err(|_elapsed| Unavailable::TooManyRequests)??;
         let proposer = Arc::clone(&self.context().proposer);
         // The command continues after its client has hung up, and keeps its permit until the end.
         let proposed = tokio::spawn(async move {
@@ -399,17 +396,6 @@ impl Handle {
             proposer.propose(identity, command).await
         });
         proposed.await.unwrap_or(Err(Unavailable::Stopped.into()))
-    }
-
-    /// While the store removes very many deleted keys, waits for it, but not for long. Otherwise, a client could delete keys faster than they are removed, and
-    /// all scans would slow down.
-    async fn wait_for_removal(&self) {
-        let removed = async {
-            while self.context().reader.is_removing_more_than(DELETED_MAX) {
-                sleep(Duration::from_millis(50)).await;
-            }
-        };
-        let _late = timeout(REMOVAL_TIME_MAX, removed).await;
     }
 
     /// Whether the limits for long requests do not apply to a caller.

@@ -7,12 +7,15 @@
 //! such command in progress, and the members execute the writes of others in between.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
+use state::Reader;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::error::Unavailable;
 use crate::keyed_semaphore::KeyedSemaphore;
+use crate::request_size::GARBAGE_MAX;
 
 /// Maximum number of concurrent long reads. The program has 16 threads for blocking work.
 const READS_MAX: usize = 10;
@@ -25,6 +28,12 @@ const WRITES_MAX: usize = 2;
 
 /// Maximum number of concurrent reads with large answers.
 const LARGE_READS_MAX: usize = 2;
+
+/// Bytes that wait for a flush after a long write. Short writes leave half as many at most.
+const UNFLUSHED_BYTES_MAX: usize = 32 * 1024 * 1024;
+
+/// Interval of the checks whether the store has caught up.
+const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Permits for long requests of one kind.
 #[derive(Debug)]
@@ -63,10 +72,16 @@ impl LongRequests {
     }
 }
 
+/// Waits until the store has flushed the earlier long writes, and has removed their garbage. Otherwise, all writes would wait for the flush, and
+/// for the scans of the garbage.
+pub(crate) async fn wait_for_store(reader: &Reader) {
+    while reader.garbage() >= GARBAGE_MAX || reader.unflushed_bytes() > UNFLUSHED_BYTES_MAX {
+        tokio::time::sleep(CHECK_INTERVAL).await;
+    }
+}
+
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use futures::FutureExt;
     use model::{DeleteRequest, Identity, KeyRange, Op, PutRequest, RangeRequest, TxnRequest};
     use tokio::sync::oneshot;
@@ -145,6 +160,25 @@ mod tests {
         assert_eq!(handle.context().reader.range(&RangeRequest::new(KeyRange::prefix("".into()))).unwrap().count, 4);
         drop(turn);
         assert_eq!(long.await.unwrap().deleted, 4);
+        drop(handle);
+        node.stop().await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn long_writes_wait_until_the_member_has_removed_its_garbage() {
+        let directory = tempfile::tempdir().unwrap();
+        let node = testing::start(directory.path().join("a")).await;
+        let (handle, all) = (node.handle(), KeyRange::prefix("".into()));
+        let (reader, root) = (&handle.context().reader, Identity::default);
+        for number in 0..GARBAGE_MAX {
+            handle.put(root(), PutRequest { key: number.to_string().into(), ..PutRequest::default() }).await.unwrap();
+        }
+        handle.context().consensus.flush().await.unwrap();
+        assert!(wait_for_store(reader).now_or_never().is_some());
+        handle.delete(root(), DeleteRequest { range: all.clone(), prev_kv: false }).await.unwrap();
+        handle.context().consensus.flush().await.unwrap();
+        timeout(Duration::from_secs(60), wait_for_store(reader)).await.expect("a merge");
+        assert_eq!(reader.garbage(), 0);
         drop(handle);
         node.stop().await.unwrap();
     }

@@ -123,8 +123,9 @@ impl RangeStream {
         let bounds = PageBounds { keys_max, bytes_max: self.bytes_max, keys_only: self.request.keys_only };
         let asked = self.request.revision;
         // Even if only keys were requested, their values are read, and these can be long.
-        if keys_max <= KEYS_AT_ONCE && !self.request.keys_only {
-            return Ok(self.handle.context().reader.page(&rest, asked, bounds)?);
+        let reader = &self.handle.context().reader;
+        if keys_max <= KEYS_AT_ONCE && !self.request.keys_only && reader.skips_little(&rest, asked) {
+            return Ok(reader.page(&rest, asked, bounds)?);
         }
         self.handle.read_aside(&self.identity, move |reader| reader.page(&rest, asked, bounds)).await
     }

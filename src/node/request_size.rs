@@ -17,15 +17,45 @@ const SIZE_MAX: i64 = if cfg!(test) { 10 } else { 250_000 };
 /// Maximum data in the ranges of one write, and on one lease, for all users, in KiB. Each member holds in memory what a write deletes.
 const KIB_MAX: i64 = if cfg!(test) { 20 } else { 2 * 1024 * 1024 };
 
+/// [Weight](DataSize::weight) of garbage from which the store removes it. A scan passes this much in about 0.15 s.
+pub(crate) const GARBAGE_MAX: i64 = if cfg!(test) { 5 } else { 400_000 };
+
 /// Size in KiB of a range whose read is large. Such reads take turns.
 pub(crate) const LARGE_KIB: i64 = 32 * 1024;
 
 /// Maximum memory of the answer to a range in bytes, for users other than root. Root may read as much as with etcd.
 pub(crate) const ANSWER_BYTES_MAX: usize = 256 * 1024 * 1024;
 
-/// Duration of the work with this data: one for each key, and one for each KiB of large values.
-const fn weight(data: DataSize) -> i64 {
-    data.keys + data.kib
+/// Number of ranges that a transaction may count in any data. Each count reads up to 8 MiB at the edges of its range.
+const COUNTS_MAX: usize = if cfg!(test) { 2 } else { 32 };
+
+/// Refuses a transaction that counts many ranges among very much data. A range with a limit is counted too.
+pub(crate) fn admit_counts(reader: &Reader, txn: &TxnRequest, is_root: impl Fn() -> bool) -> Result<(), Rejection> {
+    let mut counted = Vec::new();
+    find_counts(txn, &mut counted);
+    if counted.len() <= COUNTS_MAX || is_root() {
+        return Ok(());
+    }
+    let start = counted.iter().map(|range| range.start()).min().cloned().unwrap_or_default();
+    let end_of = |range: &&KeyRange| if let KeyRange::Span { end, .. } = range { Some(end.clone()) } else { None };
+    let ends: Option<Vec<_>> = counted.iter().map(end_of).collect();
+    let all = match ends.and_then(|ends| ends.into_iter().max()) {
+        Some(end) => KeyRange::Span { start, end },
+        None => KeyRange::From(start),
+    };
+    if reader.size_within(&all).kib > SIZE_MAX { Err(Rejection::RequestTooLarge) } else { Ok(()) }
+}
+
+fn find_counts<'t>(txn: &'t TxnRequest, counted: &mut Vec<&'t KeyRange>) {
+    for op in txn.success.iter().chain(&txn.failure) {
+        match op {
+            Op::Range(range) if range.range.is_wide() && (range.count_only || range.limit > 0) => {
+                counted.push(&range.range)
+            }
+            Op::Txn(txn) => find_counts(txn, counted),
+            Op::Range(_) | Op::Put(_) | Op::Delete(_) => {}
+        }
+    }
 }
 
 /// Refuses a write that would stop the others for too long. Returns the size of its ranges.
@@ -37,7 +67,20 @@ pub(crate) fn admit(reader: &Reader, command: &Command, is_root: impl Fn() -> bo
     if is_too_large(data_on_leases(reader, command), is_root) {
         return Err(Error::LimitReached("keys of a lease"));
     }
-    Ok(weight(in_ranges))
+    Ok(in_ranges.weight())
+}
+
+/// Whether a write scans garbage that the store is about to remove. It is long then, regardless of its size.
+pub(crate) fn scans_garbage(reader: &Reader, command: &Command) -> bool {
+    let has_garbage = |range: &KeyRange| {
+        range.is_wide() && reader.garbage() >= GARBAGE_MAX && !reader.skips_little(range, Revision::ZERO)
+    };
+    match command {
+        Command::Delete(delete) => has_garbage(&delete.range),
+        Command::Txn(txn) => txn.ranges().any(has_garbage),
+        Command::Guarded { command, .. } => scans_garbage(reader, command),
+        _ => false,
+    }
 }
 
 /// Approximate size of the answer to a range.
@@ -52,8 +95,13 @@ pub(crate) fn answer_kib(reader: &Reader, range: &RangeRequest) -> i64 {
     }
 }
 
+/// Whether a scan of all present keys of a range is short.
+pub(crate) fn has_few_keys(reader: &Reader, range: &KeyRange) -> bool {
+    reader.size_within(range) == DataSize::default() && reader.skips_little(range, Revision::ZERO)
+}
+
 fn is_too_large(data: DataSize, is_root: impl Fn() -> bool) -> bool {
-    data.kib > KIB_MAX || (weight(data) > SIZE_MAX && !is_root())
+    data.kib > KIB_MAX || (data.weight() > SIZE_MAX && !is_root())
 }
 
 /// Approximate amount of data that a command reads or deletes in ranges.
@@ -79,7 +127,7 @@ fn of_txn(reader: &Reader, txn: &TxnRequest) -> DataSize {
     };
     let compared: DataSize = txn.compares.iter().map(|compare| within(reader, &compare.range)).sum();
     let branches = [&txn.success, &txn.failure].map(|ops| ops.iter().map(of_operation).sum::<DataSize>());
-    compared + branches.into_iter().max_by_key(|data| weight(*data)).unwrap_or_default()
+    compared + branches.into_iter().max_by_key(|data| data.weight()).unwrap_or_default()
 }
 
 fn of_range(reader: &Reader, range: &RangeRequest) -> DataSize {
@@ -107,7 +155,7 @@ fn on_leases_of_txn(reader: &Reader, txn: &TxnRequest) -> DataSize {
         Op::Txn(txn) => on_leases_of_txn(reader, txn),
         Op::Range(_) | Op::Delete(_) => DataSize::default(),
     };
-    txn.success.iter().chain(&txn.failure).map(of_operation).max_by_key(|data| weight(*data)).unwrap_or_default()
+    txn.success.iter().chain(&txn.failure).map(of_operation).max_by_key(|data| data.weight()).unwrap_or_default()
 }
 
 fn on_lease(reader: &Reader, put: &PutRequest) -> DataSize {
@@ -148,6 +196,28 @@ mod tests {
             assert_eq!(keys, SIZE_MAX.div_euclid(1 + value.len() as i64 / 1024));
             assert!(admit(lease, true).is_ok());
         }
+        drop(handle);
+        node.stop().await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn a_transaction_counts_few_ranges_among_large_values() {
+        let directory = tempfile::tempdir().unwrap();
+        let node = testing::start(directory.path().join("a")).await;
+        let handle = node.handle();
+        let admit = |ranges, is_root| {
+            let count = Op::Range(RangeRequest { count_only: true, ..RangeRequest::new(KeyRange::prefix("".into())) });
+            let inner = Op::Txn(TxnRequest { success: vec![count; ranges], ..TxnRequest::default() });
+            admit_counts(
+                &handle.context().reader,
+                &TxnRequest { failure: vec![inner], ..TxnRequest::default() },
+                || is_root,
+            )
+        };
+        assert!(admit(COUNTS_MAX + 1, false).is_ok());
+        handle.put(Identity::default(), put("large".to_owned(), &[b'v'; 16_000], LeaseId::NONE)).await.unwrap();
+        assert!(admit(COUNTS_MAX + 1, false).is_err());
+        assert!(admit(COUNTS_MAX, false).is_ok() && admit(COUNTS_MAX + 1, true).is_ok());
         drop(handle);
         node.stop().await.unwrap();
     }

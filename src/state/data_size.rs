@@ -15,6 +15,12 @@ pub struct DataSize {
 }
 
 impl DataSize {
+    /// Duration of the work with this data: one for each key, and one for each KiB of large values.
+    #[must_use]
+    pub const fn weight(self) -> i64 {
+        self.keys.wrapping_add(self.kib)
+    }
+
     pub(crate) fn of(kv: &KeyValue) -> Self {
         Self { keys: 1, kib: ((kv.key.len() + kv.value.len()) / 1024) as i64 }
     }

@@ -10,11 +10,12 @@ use std::sync::Arc;
 use bytes::Bytes;
 use model::{LogId, Revision};
 
-use crate::Fault;
 use crate::format::{self, Position};
+use crate::garbage::Garbage;
 use crate::layers::{Layers, Shared};
 use crate::memtable::{EventRef, FlushMetadata, Memtable, VersionKey};
 use crate::storage::Edit;
+use crate::{DataSize, Fault};
 
 /// Maximum number of times that a flush writes a value: as the newest of its key, as history, and with its event.
 const COPIES: u64 = 3;
@@ -80,6 +81,8 @@ impl FlushJob {
             let mut group = records(&self.memtable, &versions, metadata)
                 .filter(|(key, _)| *key != format::HEAD_KEY || !model::seeded_bug("applied index outside the group"));
             self.shared.storage.ingest(&mut group)?;
+            let garbage = Garbage::of(by_key(&versions).filter_map(garbage));
+            self.shared.garbage.write().add(garbage);
             // The layers cannot change meanwhile: the machine freezes no second memtable before this one is flushed.
             let active = Arc::clone(&self.shared.layers.load().active);
             self.shared.layers.store(Arc::new(Layers { active, frozen: None }));
@@ -131,6 +134,13 @@ fn newest(versions: &[Version]) -> Option<Edit> {
         Some(kv) => Some((format::current_key(&kv.key), Some(format::version_record(kv)))),
         None => oldest.previous.as_ref().map(|_| (format::current_key(&newest.kv.key), None)),
     }
+}
+
+/// A key, and the weight that it has lost since the last flush, if it has lost any.
+fn garbage(versions: &[Version]) -> Option<(&Bytes, i64)> {
+    let ((place, newest), (_, oldest)) = (versions.first()?, versions.last()?);
+    let lost = DataSize::of(oldest.previous.as_ref()?) - newest.live().map(DataSize::of).unwrap_or_default();
+    Some((&place.key, lost.weight())).filter(|(_, weight)| *weight > 0)
 }
 
 /// The versions of a key that were superseded after the last compaction, by ascending successor.

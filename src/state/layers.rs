@@ -32,7 +32,7 @@ use std::sync::atomic::{AtomicI64, AtomicU32, AtomicU64, Ordering};
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
-use model::{KeyValue, Level, LogId, Rejection, Revision};
+use model::{KeyRange, KeyValue, Level, LogId, Rejection, Revision};
 use parking_lot::{Mutex, RwLock};
 
 use crate::apply::queue_heads::QueueHeads;
@@ -41,6 +41,7 @@ use crate::facts::auth::Auth;
 use crate::facts::lease::LeaseTable;
 use crate::facts::tenants::Tenants;
 use crate::format::{Cursor, Head};
+use crate::garbage::Garbage;
 use crate::memtable::{EventRef, Memtable};
 use crate::read::key_counts::KeyCounts;
 use crate::storage::{Storage, View};
@@ -88,6 +89,7 @@ pub(crate) struct Shared {
     pub(crate) auth: ArcSwap<Auth>,
     pub(crate) tenants: RwLock<Tenants>,
     pub(crate) key_counts: RwLock<KeyCounts>,
+    pub(crate) garbage: RwLock<Garbage>,
     pub(crate) queue_heads: Arc<QueueHeads>,
     /// Progress of the cleanup. Jobs hold the lock while they write to the store, so flushes and cleanups never
     /// overlap.
@@ -116,6 +118,7 @@ impl Shared {
         let layers = Layers { active: Arc::new(Memtable::new(head.revision)), frozen: None };
         let has_history = head.revision > head.compact_revision.max(Revision::FIRST);
         let history_bytes = if has_history { storage.disk_bytes().saturating_sub(head.live_bytes) } else { 0 };
+        let garbage = Garbage::anywhere(i64::try_from(storage.tombstones()).unwrap_or_default());
         Self {
             storage,
             layers: ArcSwap::from_pointee(layers),
@@ -131,6 +134,7 @@ impl Shared {
             auth: ArcSwap::new(auth),
             tenants: RwLock::new(tenants),
             key_counts: RwLock::new(key_counts.at(head.revision)),
+            garbage: RwLock::new(garbage),
             queue_heads: Arc::default(),
             cursor: Mutex::new(cursor),
             cleaned: AtomicI64::new(cursor.next.revision.get()),
@@ -164,6 +168,20 @@ impl Shared {
         self.history_bytes.load(Ordering::Relaxed)
     }
 
+    /// Approximate weight of the [garbage](crate::garbage) in a range, with the wide deletes in memory.
+    pub(crate) fn garbage_within(&self, range: &KeyRange) -> i64 {
+        let in_memory: i64 = self.layers.load().memtables().map(|memtable| memtable.garbage_within(range)).sum();
+        in_memory + self.garbage.read().within(range)
+    }
+
+    /// Runs a merge that removes the garbage of all earlier flushes.
+    pub(crate) fn merge(&self, merge: impl FnOnce(&dyn Storage) -> Result<(), Fault>) -> Result<(), Fault> {
+        let removed = self.garbage.read().clone();
+        merge(&*self.storage)?;
+        self.garbage.write().subtract(&removed);
+        Ok(())
+    }
+
     /// Makes a group visible, its revision first: see the header of this file.
     pub(crate) fn publish(&self, head: &Head, history_bytes: u64) {
         self.level.store(head.level.get(), Ordering::Relaxed);
@@ -172,6 +190,11 @@ impl Shared {
         self.revision.store(head.revision.get(), Ordering::Release);
         self.compact_revision.store(head.compact_revision.max(self.floor).get(), Ordering::Release);
         *self.applied.write() = head.applied;
+    }
+
+    /// The newest revision that the store can hold.
+    pub(crate) fn ceiling(&self) -> Revision {
+        Revision::new(self.ceiling.load(Ordering::Acquire))
     }
 
     /// Announces that the store will soon hold revisions up to this one.
@@ -245,7 +268,7 @@ impl ReadView {
         let layers = shared.layers.load_full();
         let store = shared.storage.view();
         let compact_revision = shared.compact_revision();
-        let ceiling = Revision::new(shared.ceiling.load(Ordering::Acquire));
+        let ceiling = shared.ceiling();
         Self { shared: Arc::clone(shared), revision, compact_revision, layers, store, ceiling }
     }
 

@@ -15,6 +15,7 @@ mod data_size;
 mod error;
 mod flush;
 mod format;
+mod garbage;
 mod history_bytes;
 mod layers;
 mod memtable;

@@ -20,9 +20,10 @@ use std::sync::{Arc, OnceLock};
 use bytes::Bytes;
 use crossbeam_skiplist::SkipMap;
 use dashmap::DashMap;
-use model::{Change, Event, EventKind, KeyValue, Revision};
+use model::{Change, Event, EventKind, KeyRange, KeyValue, Revision};
 use parking_lot::Mutex;
 
+use crate::DataSize;
 use crate::facts::lease::LeaseRecords;
 use crate::format::Head;
 
@@ -87,9 +88,24 @@ pub(crate) struct Run {
     revision: Revision,
     events: Arc<[Event]>,
     places: Range<usize>,
+    /// Average [weight](DataSize::weight) of the data that an event has removed.
+    event_garbage: i64,
 }
 
 impl Run {
+    fn new(change: &Change, places: Range<usize>) -> Self {
+        let removed: i64 =
+            change.events[places.clone()].iter().map(|event| (-DataSize::step(event).weight()).max(0)).sum();
+        let event_garbage = (removed + places.len() as i64 / 2) / places.len() as i64;
+        Self { revision: change.revision, events: Arc::clone(&change.events), places, event_garbage }
+    }
+
+    fn garbage_within(&self, range: &KeyRange) -> i64 {
+        let events = &self.events[self.places.clone()];
+        let first = events.partition_point(|event| event.kv.key < *range.start());
+        events[first..].partition_point(|event| range.contains(&event.kv.key)) as i64 * self.event_garbage
+    }
+
     fn find(&self, key: &Bytes) -> Option<EventRef> {
         let events = &self.events[self.places.clone()];
         // Most keys are outside, and each step of the search waits for memory.
@@ -228,7 +244,7 @@ impl Memtable {
                 }
             }
             if is_run {
-                self.runs.push(Run { revision: change.revision, events: Arc::clone(&change.events), places });
+                self.runs.push(Run::new(change, places));
             }
         }
         self.account(bytes);
@@ -254,9 +270,9 @@ impl Memtable {
         self.runs.iter().map(|(_, run)| run).take_while(move |run| run.revision <= at)
     }
 
-    /// Number of events in the runs. Nearly all are deletes.
-    pub(crate) fn run_events(&self) -> usize {
-        self.runs.iter().map(|(_, run)| run.places.len()).sum()
+    /// Approximate [weight](DataSize::weight) of the data that the runs have removed from a range.
+    pub(crate) fn garbage_within(&self, range: &KeyRange) -> i64 {
+        self.runs.iter().map(|(_, run)| run.garbage_within(range)).sum()
     }
 
     fn find_single(&self, key: &Bytes, at: Revision) -> Option<EventRef> {

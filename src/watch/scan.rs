@@ -16,6 +16,9 @@ use crate::watcher::Watcher;
 /// Maximum size in bytes of the changes in one read.
 const BYTES_MAX: usize = 1 << 20;
 
+/// Size in bytes at which a read ends, with the previous versions. They can be much larger than the changes.
+const WITH_PREVIOUS_BYTES_MAX: usize = 4 * BYTES_MAX;
+
 /// One read from the history for many watchers that are about equally far behind.
 #[derive(Debug)]
 pub(crate) struct Scan(pub(crate) Vec<ScanTarget>);
@@ -72,12 +75,10 @@ impl Scan {
         let Some(from) = self.0.iter().map(|target| target.next).filter(|next| *next >= compacted).min() else {
             return Ok(Scanned { revision, next: compacted, findings });
         };
-        let changes = history.changes(from, BYTES_MAX)?;
-        let next = end(&changes, from, revision);
+        let mut changes = history.changes(from, BYTES_MAX)?;
         let index = self.index(compacted);
-        for change in changes {
-            self.look_at(history, &index, change, &mut findings)?;
-        }
+        complete(&mut changes, |change| self.look_at(history, &index, change, &mut findings))?;
+        let next = end(&changes, from, revision);
         Ok(Scanned { revision: revision.max(next.previous()), next, findings })
     }
 
@@ -93,7 +94,7 @@ impl Scan {
         &self,
         history: &dyn History,
         index: &IntervalIndex<usize>,
-        mut change: Change,
+        change: &mut Change,
         findings: &mut [(Key<Watcher>, Finding)],
     ) -> Result<(), HistoryError> {
         let mut matches = vec![Places::default(); self.0.len()];
@@ -107,8 +108,8 @@ impl Scan {
         }
         let wanted = self.0.iter().zip(&matches).filter(|(target, _)| target.prev_kv);
         let wanted: BTreeSet<u32> = wanted.flat_map(|(_, places)| places.iter()).collect();
-        look_up_previous(history, &mut change, wanted.into_iter().map(|place| place as usize))?;
-        let size = size_of_change(&change);
+        look_up_previous(history, change, wanted.into_iter().map(|place| place as usize))?;
+        let size = size_of_change(change);
         for (places, (_, finding)) in matches.into_iter().zip(findings) {
             if let Finding::Events { selections, bytes } = finding
                 && let Some(selection) = Selection::new(&change.events, places)
@@ -128,6 +129,21 @@ impl ScanTarget {
         }
         Finding::Events { selections: Vec::new(), bytes: 0 }
     }
+}
+
+/// Lets `add_previous` complete one change after the other. Drops the remaining changes when the completed ones are large.
+fn complete(
+    changes: &mut Vec<Change>,
+    mut add_previous: impl FnMut(&mut Change) -> Result<(), HistoryError>,
+) -> Result<(), HistoryError> {
+    let (mut completed, mut bytes) = (0, 0);
+    while completed < changes.len() && bytes < WITH_PREVIOUS_BYTES_MAX {
+        add_previous(&mut changes[completed])?;
+        bytes += size_of_change(&changes[completed]);
+        completed += 1;
+    }
+    changes.truncate(completed);
+    Ok(())
 }
 
 /// Returns the first revision that the read did not cover. `changes` were read from revision `from` on, when the store was at least at `revision`.
@@ -158,10 +174,7 @@ impl MissedChanges {
             Err(HistoryError::Compacted(left)) if left > from => return Ok(Self::Compacted(left)),
             result => result?,
         };
-        for change in &mut changes {
-            let all = 0..change.events.len();
-            look_up_previous(history, change, all)?;
-        }
+        complete(&mut changes, |change| look_up_previous(history, change, 0..change.events.len()))?;
         let next = end(&changes, from, revision);
         Ok(Self::Changes { changes, next })
     }
@@ -187,4 +200,20 @@ fn look_up_previous(
         }
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::TestStore;
+
+    #[test]
+    fn a_read_ends_when_its_previous_versions_are_large() {
+        let (store, large) = (Arc::<TestStore>::default(), "v".repeat(WITH_PREVIOUS_BYTES_MAX / 2));
+        let keys = ["a", "b", "c", "d"];
+        let from = store.write(&keys.map(|key| (key, Some(large.as_str())))).revision.next();
+        let deletes = keys.map(|key| store.write(&[(key, None)]).revision);
+        let MissedChanges::Changes { changes, next } = MissedChanges::read(&store, from).unwrap() else { panic!() };
+        assert_eq!((changes.len(), next), (2, deletes[2]));
+    }
 }

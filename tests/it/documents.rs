@@ -174,7 +174,7 @@ const BOUNDS: &[(&str, &str, &[&str])] = &[
     (
         "keys in the ranges of a write, such as a delete, if its user is not root | 250,000, where each KiB",
         "src/node/request_size.rs",
-        &["SIZE_MAX: i64 = if cfg!(test) { 10 } else { 250_000 };", "data.keys + data.kib"],
+        &["SIZE_MAX: i64 = if cfg!(test) { 10 } else { 250_000 };", "data.weight() > SIZE_MAX"],
     ),
     (
         "data in the ranges of a write, for all users | 2 GiB of keys and values",
@@ -204,7 +204,7 @@ const BOUNDS: &[(&str, &str, &[&str])] = &[
     ),
     (
         "what one operation of `/v1` reads to change something | 500,000 keys",
-        "src/state/apply/write_batch.rs",
+        "src/state/read/range.rs",
         &["COST_MAX: usize = if cfg!(test) { 1_000 } else { 500_000 };"],
     ),
     (
@@ -216,6 +216,41 @@ const BOUNDS: &[(&str, &str, &[&str])] = &[
         "locks of one session that stay taken for its `lock_delay` | 10,000",
         "src/state/apply/expiry.rs",
         &["DELAYED_LOCKS_MAX: usize = 10_000;"],
+    ),
+    (
+        "parsed JSON of a draft, of a release, or of all layers of a configuration | 64 MiB",
+        "src/rest/request/value.rs",
+        &["PARSED_BYTES_MAX: usize = 64 * 1024 * 1024;"],
+    ),
+    (
+        "parsed JSON of a draft, of a release, or of all layers of a configuration | 64 MiB; a value counts as 64 bytes and its text, an object as 576",
+        "recipes/stored_json.rs",
+        &["VALUE_BYTES: usize = 64;", "OBJECT_BYTES: usize = 576;"],
+    ),
+    (
+        "parsed JSON of an export of configurations | 256 MiB",
+        "src/rest/config/transfer/mod.rs",
+        &["EXPORT_MEMORY_MAX: usize = 256 * 1024 * 1024;"],
+    ),
+    (
+        "changes in the answer to an import of configurations | the same as for an export",
+        "src/rest/config/transfer/mod.rs",
+        &["total.add_changes("],
+    ),
+    (
+        "parsed reports of the clients of a configuration, when a rollout is planned | 256 MiB",
+        "src/rest/config/clients.rs",
+        &["REPORTS_BYTES_MAX: usize = 256 * 1024 * 1024;"],
+    ),
+    (
+        "entries of a page or an event of recipes, and candidates in the document of an election | 8 MiB",
+        "src/rest/request/page.rs",
+        &["PAGE_BYTES_MAX: usize = 8 * 1024 * 1024;"],
+    ),
+    (
+        "members in the document of a group | 32 MiB",
+        "src/rest/coordination/groups.rs",
+        &["MEMBERS_BYTES_MAX: usize = 32 * 1024 * 1024;"],
     ),
     (
         "an export of configurations | 32 MiB; 64 MiB for a file in YAML",
@@ -255,6 +290,21 @@ const BOUNDS: &[(&str, &str, &[&str])] = &[
         &["MAX_REQUESTS_PER_SECOND_PER_USER\", default_value_t = 0)"],
     ),
     ("logins of one address at a time | 16", "src/api/auth/logins.rs", &["LOGINS_MAX: usize = 16;"]),
+    (
+        "deleted data that the store has not removed yet | 400,000 keys",
+        "src/node/request_size.rs",
+        &["GARBAGE_MAX: i64 = if cfg!(test) { 5 } else { 400_000 };"],
+    ),
+    (
+        "ranges of a transaction with `count_only` or a limit, if its user is not root | 32",
+        "src/node/request_size.rs",
+        &["COUNTS_MAX: usize = if cfg!(test) { 2 } else { 32 };"],
+    ),
+    (
+        "messages and loans in a work queue from which consumers take | 500,000, and 256 MiB",
+        "src/node/coordination/queues.rs",
+        &["keys: 500_000, kib: 256 * 1024"],
+    ),
     ("logins that wait", "src/node/auth/passwords.rs", &["WAITING_MAX: usize = 500;"]),
     ("claims that wait for a lock | 100,000", "src/rest/claims/request.rs", &["WAITING_MAX: u32 = 100_000;"]),
     (

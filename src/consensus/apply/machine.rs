@@ -239,11 +239,11 @@ impl StateMachine {
     /// is the back-pressure on proposals.
     async fn maintain(&mut self, last: RaftLogId) -> io::Result<()> {
         let machine = &mut self.owned.get_mut().machine;
-        if self.parts.maintenance.is_flushing() {
-            if machine.is_full() {
-                self.parts.maintenance.settle().await?;
-            }
-        } else {
+        if self.parts.maintenance.is_flushing() && machine.is_full() {
+            self.parts.maintenance.settle().await?;
+        }
+        // Also after that wait, because a quiet member may get no further entry.
+        if !self.parts.maintenance.is_flushing() {
             let is_due =
                 self.unflushed_entries >= self.parts.bounds.entries || self.unflushed_bytes >= self.parts.bounds.bytes;
             let job = if is_due { Some(machine.start_flush()) } else { machine.take_flush() };

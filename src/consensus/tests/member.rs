@@ -346,3 +346,24 @@ async fn a_full_memory_holds_proposals_back_until_it_is_flushed() {
     assert!(storage.disk_bytes() > marks);
     member.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn memory_that_fills_during_a_flush_is_flushed_without_another_entry() {
+    let (open, gate) = std::sync::mpsc::channel();
+    let storage = Arc::new(GatedStorage { within: MemoryStorage::new(), gate: gate.into() });
+    let disks = Disks { place: MemoryPlace::over(storage.clone()), ..Disks::new() };
+    open.send(()).unwrap();
+    let options = state::Options { flush_bytes: 20_000 };
+    let member = disks.try_start_with(config(), options, Box::new(Gate(None))).await.unwrap();
+    for key in ["first", "second"] {
+        member.handle.propose(put(key, &"v".repeat(30_000)), soon()).await.unwrap();
+    }
+    drop(open);
+    let flushed = async {
+        while member.reader.unflushed_bytes() > 0 {
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+    };
+    tokio::time::timeout_at(soon(), flushed).await.unwrap();
+    member.stop().await;
+}

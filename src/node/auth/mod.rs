@@ -15,7 +15,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use consensus::beside_other_tasks;
 use model::{AuthCommand, Command, Identity, KeyRange, LeaseId, Permission, ROOT, Rejection, Revision, Right};
-use state::Auth;
+use state::{Auth, User};
 
 use crate::auth::authentication::Tokens;
 use crate::auth::passwords::LoginPriority;
@@ -36,9 +36,11 @@ impl AccessControl<'_> {
         let Some(token) = token.filter(|_| auth.is_enabled()) else { return Ok(Identity::default()) };
         let identity = match &self.handle.inner().authentication.tokens {
             Tokens::Jwt(jwt) => jwt.identity(token),
-            Tokens::Simple(tokens) => {
-                tokens.user(token).await.map(|user| Identity::of_user(user, self.current().revision()))
-            }
+            Tokens::Simple(tokens) => tokens.user(token).await.and_then(|(user, login)| {
+                // The table of tokens gets a new password later than the users do.
+                let auth = self.current();
+                auth.is_login_current(&user, login).then(|| Identity::of_user(user, auth.revision()))
+            }),
         };
         identity.ok_or(Rejection::InvalidAuthToken)
     }
@@ -199,9 +201,10 @@ impl AccessControl<'_> {
         if known.is_some_and(|user| user.password().is_none()) {
             return Err(Rejection::PasswordNotWanted.into());
         }
-        let hash = known.and_then(|user| user.password().cloned());
+        // Hashes keep their cost when `--bcrypt-cost` changes. So the check for an unknown user takes a stored hash too.
+        let hash = known.map_or_else(|| auth.decoy_password(user), User::password).cloned();
         self.handle.inner().authentication.passwords.check(password, hash, priority).await?;
-        Ok(auth.revision())
+        known.map(|_| auth.revision()).ok_or(Rejection::AuthFailed.into())
     }
 
     async fn new_token(self, user: &str, auth_revision: u64) -> Result<(Revision, String), Error> {

@@ -45,6 +45,8 @@ struct Table {
 struct Granted {
     user: String,
     index: LogIndex,
+    /// Revision of users and roles at the login.
+    auth_revision: u64,
     /// Time of its last use, in milliseconds since the start.
     used_ms: AtomicU64,
 }
@@ -96,13 +98,18 @@ impl SimpleTokens {
     fn change(&self, change: &AuthChange) {
         let mut table = self.table.write();
         match change {
-            AuthChange::TokenGranted { user, token, index } => {
+            AuthChange::TokenGranted { user, token, index, auth_revision } => {
                 let now = self.now();
                 if now >= table.swept + SWEEP_INTERVAL {
                     table.swept = now;
                     table.tokens.retain(|_, granted| self.lives(granted));
                 }
-                let granted = Granted { user: user.clone(), index: *index, used_ms: AtomicU64::new(millis(now)) };
+                let granted = Granted {
+                    user: user.clone(),
+                    index: *index,
+                    auth_revision: *auth_revision,
+                    used_ms: AtomicU64::new(millis(now)),
+                };
                 table.tokens.insert(*token, granted);
             }
             AuthChange::TokensRevoked { user } => table.tokens.retain(|_, granted| granted.user != *user),
@@ -110,9 +117,9 @@ impl SimpleTokens {
         }
     }
 
-    /// Returns the user of a token, or `None` if it is unknown or expired. If this member is behind, waits for the entry that granted the
-    /// token.
-    pub(crate) async fn user(&self, token: &str) -> Option<String> {
+    /// Returns the user of a token and the revision of its login, or `None` if the token is unknown or expired. If this member is behind, waits
+    /// for the entry that granted the token.
+    pub(crate) async fn user(&self, token: &str) -> Option<(String, u64)> {
         let (letters, index) = token.split_once('.')?;
         let index = index.parse().ok().filter(|_| letters.len() == LETTERS)?;
         if self.known.load(Ordering::SeqCst) < index {
@@ -125,7 +132,7 @@ impl SimpleTokens {
             return None;
         }
         granted.used_ms.store(millis(self.now()), Ordering::Relaxed);
-        Some(granted.user.clone())
+        Some((granted.user.clone(), granted.auth_revision))
     }
 
     async fn reached(&self, index: u64) {
@@ -173,7 +180,12 @@ mod tests {
     }
 
     fn granted(user: &str, letters: &str, index: u64) -> AuthChange {
-        AuthChange::TokenGranted { user: user.to_owned(), token: digest(letters), index: LogIndex::new(index) }
+        AuthChange::TokenGranted {
+            user: user.to_owned(),
+            token: digest(letters),
+            index: LogIndex::new(index),
+            auth_revision: 3,
+        }
     }
 
     fn tokens() -> SimpleTokens {
@@ -188,7 +200,7 @@ mod tests {
         tokens.applied(&batch(7, vec![granted("u", &letters, 7)]));
         for _ in 0..3 {
             advance(TTL - Duration::from_secs(1)).await;
-            assert_eq!(tokens.user(&token).await.as_deref(), Some("u"));
+            assert_eq!(tokens.user(&token).await, Some(("u".to_owned(), 3)));
         }
         advance(TTL).await;
         assert_eq!(tokens.user(&token).await, None);
@@ -207,7 +219,7 @@ mod tests {
             tokio::task::yield_now().await;
             tokens.applied(&batch(7, vec![granted("u", &letters, 7)]));
         });
-        assert_eq!(user.as_deref(), Some("u"));
+        assert_eq!(user, Some(("u".to_owned(), 3)));
         let began = Instant::now();
         assert_eq!(tokens.user(&super::token(&letters, LogIndex::new(u64::MAX))).await, None);
         assert_eq!(began.elapsed(), Duration::from_secs(1), "but not for ever");

@@ -13,9 +13,10 @@ use bytes::Bytes;
 use consensus::beside_other_tasks;
 use model::{Event, EventKind, KeyRange, RangeRequest, Revision};
 use recipes::{Place, Queue, SemaphoreLimit, sharers};
-use state::{DataSize, ReadError, Reader};
+use state::{ReadError, Reader};
 
 use crate::claims::contender_limit::check_lines;
+use crate::request_size::has_few_keys;
 
 /// The contenders below one prefix.
 #[derive(Debug, Default)]
@@ -121,7 +122,7 @@ impl LocalContenders {
 
     fn read_line(&mut self, prefix: &Bytes, reader: &Reader) -> Result<(), ReadError> {
         let all = RangeRequest::new(KeyRange::prefix(prefix.clone()));
-        let is_short = reader.size_within(&all.range) == DataSize::default();
+        let is_short = has_few_keys(reader, &all.range);
         let read = if is_short { reader.range(&all) } else { beside_other_tasks(|| reader.range(&all)) }?;
         let mut queue = Queue::default();
         for kv in &read.kvs {

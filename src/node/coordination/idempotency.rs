@@ -5,7 +5,7 @@
 
 use bytes::Bytes;
 use model::{Identity, LeaseId, Revision};
-use recipes::{Command, GiveUp, GiveUpExtent, Idempotent, IdempotentOutcome, Outcome};
+use recipes::{Command, Idempotent, IdempotentOutcome, Outcome, Release};
 use sha2::{Digest, Sha256};
 
 use crate::error::Error;
@@ -87,8 +87,9 @@ impl Handle {
     /// Deletes the answer of this handle's request, because its effect was given up and the request was refused.
     pub(crate) async fn forget_request(&self, identity: &Identity) -> Result<(), Error> {
         let Some(request) = self.request() else { return Ok(()) };
-        let (member, record) = (self.plain(), request.record(identity));
-        member.run(Identity::cluster(), GiveUp { record, token: None, extent: GiveUpExtent::Whole }).await.map(drop)
+        // Only this key: a client can have written a value there that lists the answers of others.
+        let release = Release { key: request.record(identity), token: None };
+        self.plain().run(Identity::cluster(), release).await.map(drop)
     }
 }
 
@@ -113,6 +114,24 @@ mod tests {
             Command::Idempotent(once) => once,
             other => panic!("{other:?}"),
         }
+    }
+
+    #[tokio::test]
+    async fn a_forged_answer_deletes_no_other_key() {
+        let directory = tempfile::tempdir().unwrap();
+        let node = crate::testing::start(directory.path().join("a")).await;
+        let (request, user) = (RequestKey::new("/ns/_requests/".into(), "a".to_owned(), [7; 16]), Identity::default);
+        let (own, other) = (request.record(&user()), Bytes::from("/ns/_requests/other"));
+        let handle = node.handle().for_request(request);
+        let lease = handle.leases().grant(user(), LeaseId::NONE, 60).await.unwrap().1;
+        for key in [own, other.clone()] {
+            let value = r#"{"keys":["/ns/_requests/other"]}"#.into();
+            handle.put(user(), model::PutRequest { key, value, lease, ..Default::default() }).await.unwrap();
+        }
+        handle.forget_request(&user()).await.unwrap();
+        assert_eq!(handle.leases().keys(lease), [other]);
+        drop(handle);
+        node.stop().await.unwrap();
     }
 
     #[test]

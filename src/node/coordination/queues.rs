@@ -26,9 +26,9 @@ pub const MESSAGES_MAX: i64 = 100_000;
 /// Maximum size of these messages in KiB.
 const MESSAGES_KIB_MAX: i64 = 128 * 1024;
 
-/// Maximum number of messages, and of holds, in a queue from which consumers take. A queue for dead letters can have more messages than clients
+/// Maximum amount of messages and holds in a queue from which consumers take. A queue for dead letters can have more messages than clients
 /// send. The first consumer of a queue waits until the members have read all of them, and so do all writes.
-const FOLLOWED_MAX: DataSize = DataSize { keys: 1_000_000, kib: 512 * 1024 };
+const FOLLOWED_MAX: DataSize = DataSize { keys: 500_000, kib: 256 * 1024 };
 
 impl Queues<'_> {
     /// Whether the queue with this prefix of messages has about [`MESSAGES_MAX`] messages or 128 MiB.
@@ -52,8 +52,8 @@ impl Queues<'_> {
     ///
     /// Dropping the future returns a message that it took to the queue, unless the request may arrive again.
     pub async fn take(self, identity: Identity, take: Take, wait: Duration) -> Result<(Revision, TakeOutcome), Error> {
-        let is_too_long = |data: DataSize| data.keys > FOLLOWED_MAX.keys || data.kib > FOLLOWED_MAX.kib;
-        if [&take.messages, &take.holds].iter().any(|prefix| is_too_long(self.data_below(prefix))) {
+        let data = self.data_below(&take.messages) + self.data_below(&take.holds);
+        if data.keys > FOLLOWED_MAX.keys || data.kib > FOLLOWED_MAX.kib {
             return Err(Rejection::RequestTooLarge.into());
         }
         let deadline = Instant::now() + wait;

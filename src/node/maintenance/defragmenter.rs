@@ -1,5 +1,5 @@
 //! Defragmentation on request: rewrites the store in the background, one part after the other, while the member serves. It is rarely needed,
-//! because the store merges its tables by itself. Very many deleted keys are removed without a request, because they slow down all reads.
+//! because the store merges its tables by itself. Much garbage is removed without a request, because it slows down scans.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -9,13 +9,11 @@ use tokio::sync::Notify;
 use tokio::time::{MissedTickBehavior, interval};
 
 use crate::context::Context;
+use crate::request_size::GARBAGE_MAX;
 use crate::sub_handles::Maintenance;
 
-/// Interval of the checks for deleted keys.
+/// Interval of the checks for garbage.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-
-/// Minimum pause after a removal of deleted keys, as a multiple of its duration.
-const REMOVAL_PAUSE: u32 = 5;
 
 impl Maintenance<'_> {
     /// Starts to rewrite the store, and does not wait for it. A request during a run starts the next run.
@@ -24,14 +22,16 @@ impl Maintenance<'_> {
     }
 }
 
-/// Removes deleted keys from the store if there are very many.
-async fn remove_deleted(context: &Context) {
-    if context.reader.deleted_keys() == 0 {
+/// Removes the garbage from the store if there is much.
+async fn remove_garbage(context: &Context) {
+    if context.reader.garbage() < GARBAGE_MAX {
         return;
     }
-    let reader = context.reader.clone();
-    if let Ok(Err(fault)) = context.execution.blocking(move || reader.remove_deleted()).await {
-        tracing::error!(%fault, "could not remove deleted keys");
+    let (reader, started) = (context.reader.clone(), Instant::now());
+    match context.execution.blocking(move || reader.remove_garbage()).await {
+        Ok(Err(fault)) => tracing::error!(%fault, "could not remove deleted keys"),
+        Ok(Ok(())) => tracing::debug!(took = ?started.elapsed(), "removed deleted keys"),
+        Err(_stopped) => {}
     }
 }
 
@@ -43,10 +43,8 @@ pub(crate) async fn run(context: Context, wanted: Arc<Notify>) {
         tokio::select! {
             () = wanted.notified() => {}
             _ = checks.tick() => {
-                let started = Instant::now();
-                remove_deleted(&context).await;
-                // A removal writes all keys again, so it must not run all the time.
-                checks.reset_after((started.elapsed() * REMOVAL_PAUSE).max(CHECK_INTERVAL));
+                remove_garbage(&context).await;
+                checks.reset();
                 continue;
             }
         }

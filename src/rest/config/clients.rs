@@ -9,6 +9,7 @@ use bytes::Bytes;
 use model::{KeyRange, KeyValue, RangeRequest};
 use recipes::config::{AckOutcome, AckStatus, Acknowledge};
 use recipes::names::SessionId;
+use recipes::{RecordBound, json_memory};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -20,7 +21,7 @@ use crate::problem::{Kind, Problem};
 use crate::rendering::bytes_of;
 use crate::request::body::Json;
 use crate::request::caller::Caller;
-use crate::request::page::{Page, PageParams, PageToken};
+use crate::request::page::{Page, PageParams, PageSize, PageToken};
 use crate::request::query::Query;
 use crate::request::reply::reply;
 use crate::request::timestamp::Timestamp;
@@ -30,6 +31,12 @@ use crate::state::Rest;
 
 /// Longest text of an error in bytes.
 const ERROR_BYTES_MAX: usize = 4096;
+
+/// Bound of a stored report. The largest one has 64 labels and two errors.
+const REPORT_BOUND: RecordBound = RecordBound { bytes: 128 * 1024, values: 128 };
+
+/// Memory in bytes that the reports of all clients may need when a rollout is planned.
+const REPORTS_BYTES_MAX: usize = 256 * 1024 * 1024;
 
 /// A client's report about a release.
 #[derive(Debug, Default, Deserialize, ToSchema)]
@@ -221,7 +228,7 @@ impl StoredReport {
     ) -> Result<Self, Problem> {
         let key = KeyRange::Single(set.key(&format!("clients/{client}")));
         let read = rest.handle.range(caller, RangeRequest::new(key)).await.map_err(Problem::of_read)?;
-        let before = read.kvs.first().and_then(|kv| serde_json::from_slice::<Self>(&kv.value).ok());
+        let before = read.kvs.first().and_then(|kv| REPORT_BOUND.read::<Self>(&kv.value));
         let Some(before) = before else { return Ok(self) };
         if self.status == Status::Applied {
             self.last_failure = before.last_failure.clone().filter(|failure| failure.version > self.version);
@@ -259,11 +266,15 @@ pub(crate) async fn look_at_present<T>(
 ) -> Result<T, Problem> {
     let read = rest.handle.range(caller, RangeRequest::new(set.folder("clients/"))).await.map_err(Problem::of_read)?;
     let client = |(name, kv): (String, KeyValue)| {
-        let report = serde_json::from_slice::<StoredReport>(&kv.value).ok()?;
+        let report = REPORT_BOUND.read::<StoredReport>(&kv.value)?;
         Some(Client { name, labels: report.labels })
     };
     let bytes = bytes_of(&read.kvs);
     let look = || {
+        if read.kvs.iter().map(|kv| json_memory(&kv.value)).sum::<usize>() > REPORTS_BYTES_MAX {
+            let detail = "the reports of the clients are too large to plan a rollout; divide the configuration";
+            return Err(Problem::new(Kind::ConfigTooLarge, detail));
+        }
         let clients: Vec<Client> = named(set, "clients/", read.kvs)?.into_iter().filter_map(client).collect();
         Ok(look(&clients))
     };
@@ -336,24 +347,26 @@ pub(crate) async fn list(
     let (now, bytes) = (read.revision, bytes_of(&read.kvs));
     let answer = || {
         let (mut counts, mut behind, mut matching) = (BTreeMap::<u64, BTreeMap<Status, usize>>::new(), 0, Vec::new());
+        let (limit, mut size, mut is_last) =
+            (usize::try_from(page.limit).unwrap_or(usize::MAX), PageSize::default(), true);
         for (name, kv) in named(&set, "clients/", read.kvs)? {
             // Ignores values that another program wrote to these keys.
-            let Ok(report) = serde_json::from_slice::<StoredReport>(&kv.value) else { continue };
+            let Some(report) = REPORT_BOUND.read::<StoredReport>(&kv.value) else { continue };
             *counts.entry(report.version).or_default().entry(report.status).or_default() += 1;
             selection.client = Some(Client { name: name.clone(), labels: report.labels.clone() });
             let runs = Some(report.version).filter(|_| report.status == Status::Applied);
             let expected = pointers.versions(&selection)[selection.own].filter(|expected| runs != Some(*expected));
             behind += usize::from(expected.is_some());
             let document = report.document(&set, name, SessionId::of(kv.lease).to_string(), kv.mod_revision.get());
-            matching.push(ClientDocument { expected, ..document });
+            let client = ClientDocument { expected, ..document };
+            let is_new = page.from.as_ref().is_none_or(|place| client.name.as_bytes() > &*place.after);
+            if is_new && filter.matches(&client) {
+                is_last = matching.len() < limit && !size.is_full();
+                if is_last {
+                    matching.push(size.count(client));
+                }
+            }
         }
-        matching.retain(|client| filter.matches(client));
-        if let Some(place) = &page.from {
-            matching.retain(|client| client.name.as_bytes() > &*place.after);
-        }
-        let limit = usize::try_from(page.limit).unwrap_or(usize::MAX);
-        let is_last = matching.len() <= limit;
-        matching.truncate(limit);
         let last = matching.last().filter(|_| !is_last).map(|client| client.name.clone().into());
         let next_page_token = last.map(|after| PageToken { revision, prefix: folder, after }.encode());
         let page = Listing { items: matching, next_page_token, revision: revision.get() };

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use model::{Identity, KeyRange, KeyValue, Op, OpResponse, RangeRequest, Revision, TxnRequest};
 use recipes::config::{BYTES_MAX, Content, ITEMS_MAX, Item, ItemMeta};
 
+use crate::config::item::check_memory;
 use crate::config::set::ConfigSet;
 use crate::problem::{Kind, Problem};
 use crate::state::Rest;
@@ -68,6 +69,7 @@ impl Draft {
             written.insert(key.clone(), LastWrite::of(&item, meta));
             content.items.insert(key, Item::of(&item, meta));
         }
+        check_memory(&content.items)?;
         if let Some(schema) = schema.into_iter().next() {
             let text = String::from_utf8(schema.value.into());
             content.schema = Some(text.map_err(|_| Problem::invalid("the schema of the draft is not UTF-8"))?);

@@ -100,6 +100,7 @@ impl ConfigDocument {
         effective: &Effective,
         revision: Revision,
     ) -> Result<Self, Problem> {
+        effective.check_memory()?;
         let (mut plain, mut items) = (Plain::default(), BTreeMap::new());
         for (key, (layer, item)) in effective.items() {
             let set = &selection.layers[layer];

@@ -6,8 +6,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use model::{KeyRange, RangeRequest};
-use recipes::Invalid;
 use recipes::config::{ITEMS_MAX, Item};
+use recipes::{Invalid, json_memory};
 use serde::Serialize;
 use serde_json::{Map, Value};
 use tokio::task::coop::consume_budget;
@@ -15,10 +15,10 @@ use utoipa::ToSchema;
 
 use crate::config::secret::is_sealed;
 use crate::config::set::{ConfigSet, check_item};
-use crate::problem::Problem;
+use crate::problem::{Kind, Problem};
 use crate::request::caller::Caller;
 use crate::request::query::Query;
-use crate::request::value::{EncodedValue, Encoding, RequestedEncoding};
+use crate::request::value::{EncodedValue, Encoding, PARSED_BYTES_MAX, RequestedEncoding};
 use crate::state::Rest;
 
 /// Longest media type in bytes.
@@ -29,6 +29,12 @@ const TEXT: &str = "text/plain; charset=utf-8";
 
 /// Media type of an item that was sent as any other JSON value.
 const JSON: &str = "application/json";
+
+/// Memory of an item in an answer in bytes, without its texts.
+const ITEM_BYTES: usize = 128;
+
+/// Assumed memory for each byte of a secret in JSON. The estimate cannot look into an encrypted value.
+const SECRET_JSON_FACTOR: usize = 32;
 
 /// Items by their keys.
 pub(crate) type Items = BTreeMap<String, Item>;
@@ -102,6 +108,26 @@ impl Plain {
 /// Size of the items in bytes, with their keys.
 pub(crate) fn size(items: &Items) -> usize {
     items.iter().map(|(key, item)| key.len() + item.value.len()).sum()
+}
+
+/// Estimates the memory in bytes that an item needs in an answer.
+pub(crate) fn memory(key: &str, item: &Item) -> usize {
+    let value = match (is_json(item), is_sealed(&item.value)) {
+        (true, false) => json_memory(&item.value),
+        (true, true) => item.value.len() * SECRET_JSON_FACTOR,
+        (false, _) => item.value.len(),
+    };
+    ITEM_BYTES + key.len() + item.content_type.as_ref().map_or(0, String::len) + value
+}
+
+/// Refuses items that need too much memory in an answer.
+pub(crate) fn check_memory<'i>(items: impl IntoIterator<Item = (&'i String, &'i Item)>) -> Result<(), Problem> {
+    if items.into_iter().map(|(key, item)| memory(key, item)).sum::<usize>() <= PARSED_BYTES_MAX {
+        return Ok(());
+    }
+    let mib = PARSED_BYTES_MAX / 1024 / 1024;
+    let detail = format!("the items need more than {mib} MiB when their JSON is parsed; store large JSON as text");
+    Err(Problem::new(Kind::ConfigTooLarge, detail))
 }
 
 /// The item for a value in plain JSON.

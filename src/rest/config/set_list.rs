@@ -8,7 +8,7 @@ use model::{Identity, KeyRange, RangeRequest, Revision};
 use recipes::config::{Rollout, number};
 use recipes::names::Namespace;
 use serde::Serialize;
-use tokio::task::coop::consume_budget;
+use tokio::task::yield_now;
 use utoipa::ToSchema;
 
 use crate::config::counts_cache::SetCounts;
@@ -20,7 +20,7 @@ use crate::config::set::{ConfigSet, LIVE, all_sets, check_namespace, parts_of};
 use crate::lists::Listing;
 use crate::problem::Problem;
 use crate::request::caller::Caller;
-use crate::request::page::{Page, PageParams, PageToken};
+use crate::request::page::{Page, PageParams, PageSize, PageToken};
 use crate::request::path::NamespacePath;
 use crate::request::query::Query;
 use crate::request::reply::reply;
@@ -97,7 +97,7 @@ pub(crate) async fn list(
         None => (folder.clone(), Revision::ZERO),
     };
     let all = KeyRange::prefix(folder.clone());
-    let (mut items, mut is_over) = (Vec::new(), false);
+    let (mut items, mut size, mut is_over) = (Vec::new(), PageSize::default(), false);
     for _ in 0..page.limit {
         let next = next_set(&rest, &caller, &namespace, &all.rest_from(from.clone()), revision).await;
         let (seen_at, next) = next.map_err(|error| page.problem(error))?;
@@ -109,9 +109,13 @@ pub(crate) async fn list(
         };
         from = after;
         if let Some(set) = set {
-            items.push(ListedConfig::read(&rest, &caller, set, revision).await?);
+            items.push(size.count(ListedConfig::read(&rest, &caller, set, revision).await?));
         }
-        consume_budget().await;
+        if size.is_full() {
+            break;
+        }
+        // One set can take many milliseconds.
+        yield_now().await;
     }
     let next_page_token = (!is_over).then(|| PageToken { revision, prefix: folder, after: from }.encode());
     Ok(reply(StatusCode::OK, revision, [], &Listing { items, next_page_token, revision: revision.get() }))

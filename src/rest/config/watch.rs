@@ -303,6 +303,8 @@ impl Announcement<'_> {
     }
 
     fn difference(&self) -> Result<Vec<ItemChange>, Problem> {
+        self.before.check_memory()?;
+        self.now.check_memory()?;
         let (selection, before, after) = (&self.options.selection, self.before.items(), self.now.items());
         let show = |key: &str, (layer, item): (usize, &Item)| {
             self.rest.shown(&selection.layers[layer], key, item, self.options.reveals)

@@ -11,7 +11,6 @@ use recipes::names::SessionId;
 use recipes::sync::{Join, JoinOutcome};
 use serde::Serialize;
 use serde_json::Value;
-use tokio::task::coop::consume_budget;
 use utoipa::ToSchema;
 
 use crate::events::framing::Frame;
@@ -33,6 +32,9 @@ use crate::sessions::new_session::bodies;
 use crate::sessions::participation::{Participation, WithNewSession, WithOpenSession};
 use crate::sessions::record::Lifetime;
 use crate::state::{ReadAt, Rest};
+
+/// Size of the members in bytes of JSON at which the document of a group is full. A group has no pages, so this is more than a page has.
+const MEMBERS_BYTES_MAX: usize = 32 * 1024 * 1024;
 
 bodies! {
     /// A new member with an open session. All fields are optional.
@@ -105,7 +107,7 @@ pub(crate) struct GroupState {
     /// The group.
     #[serde(flatten)]
     pub(crate) group: Group,
-    /// All members, in the order in which they joined.
+    /// All members, in the order in which they joined. The list ends after 32 MiB; then it has fewer members than `size`.
     pub(crate) members: Vec<GroupMember>,
 }
 
@@ -121,8 +123,13 @@ impl GroupState {
     fn of(group: &Resource, keys: &Keys) -> Self {
         let mut members: Vec<&KeyValue> = keys.iter().collect();
         members.sort_by_key(|kv| kv.create_revision);
-        let members: Vec<GroupMember> = members.into_iter().map(GroupMember::from).collect();
-        let size = i64::try_from(members.len()).unwrap_or(i64::MAX);
+        let (size, mut bytes) = (i64::try_from(members.len()).unwrap_or(i64::MAX), 0);
+        let members = members.into_iter().map(GroupMember::from).take_while(|member| {
+            let has_room = bytes < MEMBERS_BYTES_MAX;
+            bytes += serde_json::to_vec(member).map_or(0, |text| text.len());
+            has_room
+        });
+        let members = members.collect();
         Self { group: Group { named: group.named(), size, revision: keys.revision().get() }, members }
     }
 }
@@ -237,8 +244,8 @@ pub(crate) async fn show(State(rest): State<Rest>, Call(caller, group): Call) ->
     let mut state = rest.rendering.run(&group.namespace, bytes, || GroupState::of(&group, &keys)).await;
     for member in &mut state.members {
         member.name = name_of_session(rest.latest(&caller), &group.namespace, &member.session).await;
-        consume_budget().await;
     }
+    let bytes = bytes + state.members.iter().flat_map(|member| &member.name).map(String::len).sum::<usize>();
     let answer = || reply(StatusCode::OK, keys.revision(), [], &state);
     Ok(rest.rendering.run(&group.namespace, bytes, answer).await)
 }

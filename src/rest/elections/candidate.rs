@@ -14,6 +14,7 @@ use utoipa::ToSchema;
 use crate::locks::holder::{name_of_session, session_of};
 use crate::locks::signed_token::HeldClaim;
 use crate::problem::documents::Mode;
+use crate::rendering::{bytes_of, render};
 use crate::request::duration::Span;
 use crate::request::resource::Resource;
 use crate::request::timestamp::Timestamp;
@@ -111,7 +112,8 @@ pub(crate) enum CandidateState {
 /// The candidates of an election, from its keys at one revision: first the leader, then the waiting candidates in their order.
 pub(crate) fn ranking<'k>(election: &Resource, keys: impl Iterator<Item = &'k KeyValue>) -> Ranking {
     if election.kind == ResourceKind::PriorityElections {
-        return Ranking::of(&election.prefix(), keys);
+        let keys: Vec<&KeyValue> = keys.collect();
+        return render(bytes_of(keys.iter().copied()), || Ranking::of(&election.prefix(), keys));
     }
     let mut line: Vec<KeyValue> = keys.cloned().collect();
     line.sort_by(|one, other| (one.create_revision, &one.key).cmp(&(other.create_revision, &other.key)));

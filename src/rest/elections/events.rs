@@ -23,7 +23,7 @@ use crate::state::Rest;
 /// The changed list of waiting candidates.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct Candidates {
-    /// Waiting candidates in the order in which they will lead; at most 1000 of them.
+    /// Waiting candidates in the order in which they will lead; at most 1000 of them, and fewer if their values are large.
     pub(crate) candidates: Vec<Candidate>,
     /// Number of waiting candidates.
     pub(crate) waiting: usize,

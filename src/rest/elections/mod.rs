@@ -31,6 +31,7 @@ use crate::request::body;
 use crate::request::caller::Caller;
 use crate::request::conditions::Tags;
 use crate::request::duration::Span;
+use crate::request::page::PageSize;
 use crate::request::path::MemberPath;
 use crate::request::query::Query;
 use crate::request::reply::reply;
@@ -93,7 +94,7 @@ pub(crate) struct ElectionState {
     /// The election.
     #[serde(flatten)]
     pub(crate) election: Election,
-    /// Waiting candidates in the order in which they will lead; at most 1000 of them.
+    /// Waiting candidates in the order in which they will lead; at most 1000 of them, and fewer if their values are large.
     pub(crate) candidates: Vec<Candidate>,
 }
 
@@ -283,9 +284,12 @@ pub(crate) async fn candidates(
     election: &Resource,
     ranking: &Ranking,
 ) -> Vec<Candidate> {
-    let mut candidates = Vec::new();
+    let (mut candidates, mut size) = (Vec::new(), PageSize::default());
     for kv in waiting_candidates(ranking).iter().take(CANDIDATES_MAX) {
-        candidates.push(Candidate::of(rest, caller, election, kv).await);
+        candidates.push(size.count(Candidate::of(rest, caller, election, kv).await));
+        if size.is_full() {
+            break;
+        }
     }
     candidates
 }

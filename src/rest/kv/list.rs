@@ -14,6 +14,7 @@ use utoipa::ToSchema;
 
 use crate::events::cursor::Cursor;
 use crate::kv::ReadConsistency;
+use crate::lists::start_of;
 use crate::problem::Problem;
 use crate::rendering::{bytes_of, render};
 use crate::request::caller::Caller;
@@ -114,7 +115,8 @@ pub(crate) async fn list(State(rest): State<Rest>, caller: Caller, mut query: Qu
     };
     let pinned = request.revision;
     let read = rest.handle.first_of_range(&caller, request.with_limit(page.limit)).await;
-    let read = read.map_err(|error| page.problem(error))?;
+    let mut read = read.map_err(|error| page.problem(error))?;
+    wanted.cut(&mut read);
     let revision = if pinned.get() > 0 { pinned } else { read.revision };
     let last = read.kvs.last().filter(|_| read.more).map(|kv| kv.key.clone());
     let document = KeyPage {
@@ -148,7 +150,13 @@ async fn list_folder(
         serializable: consistency.serializable,
         names_only: false,
     };
-    let part = rest.handle.folder(caller, request).await.map_err(|error| page.problem(error))?;
+    let mut part = rest.handle.folder(caller, request).await.map_err(|error| page.problem(error))?;
+    let fitting = wanted.fitting(part.entries.iter().map(|entry| match entry {
+        Entry::Key(kv) => &kv.value[..],
+        Entry::Folder { .. } => &[],
+    }));
+    part.next = part.entries.get(fitting).map(start_of).cloned().or(part.next);
+    part.entries.truncate(fitting);
     let (mut items, mut folders) = (Vec::new(), Vec::new());
     for entry in part.entries {
         match entry {

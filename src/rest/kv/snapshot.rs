@@ -65,7 +65,8 @@ pub(crate) async fn next_part(
 
 async fn read(rest: &Rest, options: &WatchOptions, request: RangeRequest) -> Result<(SnapshotPart, i64), Problem> {
     let read = rest.handle.first_of_range(&options.caller, request.with_limit(PIECE_KEYS)).await;
-    let read = read.map_err(Problem::of_read)?;
+    let mut read = read.map_err(Problem::of_read)?;
+    options.wanted.cut(&mut read);
     let last = read.kvs.last().filter(|_| read.more);
     let next = last.map(|kv| Bytes::from([kv.key.as_ref(), &[0]].concat()));
     let items = read.kvs.iter().map(|kv| options.wanted.document(kv)).collect();

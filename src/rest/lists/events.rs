@@ -11,8 +11,8 @@ use axum::extract::State;
 use axum::http::HeaderMap;
 use axum::response::Response;
 use bytes::Bytes;
-use model::{KeyRange, KeyValue, Rejection, Revision};
-use node::{Entry, Error, FolderRequest, WatchMessage, WatchRequest, WatchStream};
+use model::{KeyRange, Rejection, Revision};
+use node::{Error, FolderRequest, WatchMessage, WatchRequest, WatchStream};
 use recipes::ResourceKind;
 use recipes::names::Namespace;
 use serde::Serialize;
@@ -23,10 +23,11 @@ use utoipa::ToSchema;
 use crate::elections::Election;
 use crate::events::framing::{Awaited, Frame, Framing, Heartbeat, Source, respond};
 use crate::events::resume::{CursorReset, Progress, ResetReason, StreamStart};
-use crate::lists::{Item, name_of, no_lists};
+use crate::lists::{Item, name_of, no_lists, start_of};
 use crate::locks::Lock;
 use crate::problem::{Kind, Problem};
 use crate::request::caller::Caller;
+use crate::request::page::PageSize;
 use crate::request::path::NamespacePath;
 use crate::request::query::Query;
 use crate::request::request_id::RequestId;
@@ -181,13 +182,16 @@ impl List {
             names_only: true,
         };
         let found = rest.handle.folder(&self.caller, request).await?;
-        let mut items = Vec::new();
+        let (mut items, mut size, mut next) = (Vec::new(), PageSize::default(), found.next);
         for entry in &found.entries {
-            let (Entry::Folder { prefix: key, .. } | Entry::Key(KeyValue { key, .. })) = entry;
-            items.extend(self.item(rest, &self.name_in(key), found.at).await?);
+            if size.is_full() {
+                next = Some(start_of(entry).clone());
+                break;
+            }
+            items.extend(size.count(self.item(rest, &self.name_in(start_of(entry)), found.at).await?));
             consume_budget().await;
         }
-        Ok((ListPart { items, revision: found.at.get() }, found.next))
+        Ok((ListPart { items, revision: found.at.get() }, next))
     }
 }
 
@@ -278,9 +282,11 @@ impl ListStream {
         let names: Vec<Bytes> = self.changed.iter().take(ITEMS_MAX).cloned().collect();
         let revision = self.rest.handle.revision();
         let mut change = ListChange { items: Vec::new(), gone: Vec::new(), revision: revision.get() };
-        for name in &names {
+        let (mut size, mut used) = (PageSize::default(), 0);
+        while let Some(name) = names.get(used).filter(|_| !size.is_full()) {
+            used += 1;
             match self.list.item(&self.rest, name, revision).await {
-                Ok(Some(item)) => change.items.push(item),
+                Ok(Some(item)) => change.items.push(size.count(item)),
                 Ok(None) => change.gone.extend(name_of(name)),
                 // The history was compacted up to the present revision during this call. The stream tries again.
                 Err(Error::Rejected(Rejection::Compacted)) => return None,
@@ -288,7 +294,7 @@ impl ListStream {
             }
             consume_budget().await;
         }
-        names.iter().for_each(|name| _ = self.changed.remove(name));
+        names[..used].iter().for_each(|name| _ = self.changed.remove(name));
         let frame = Frame::event("change", &change);
         Some(if self.changed.is_empty() { frame.resumable(&self.rest.cursor(self.seen)) } else { frame })
     }

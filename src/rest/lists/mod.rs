@@ -21,7 +21,7 @@ use tokio::task::coop::consume_budget;
 use utoipa::ToSchema;
 
 use crate::problem::Problem;
-use crate::request::page::{Page, PageToken};
+use crate::request::page::{Page, PageSize, PageToken};
 use crate::request::query::Query;
 use crate::request::reply::reply;
 use crate::request::resource::Resource;
@@ -114,11 +114,18 @@ pub(crate) async fn list<T: Item>(
     };
     let found = rest.handle.folder(caller, request).await.map_err(|error| page.problem(error))?;
     let (mut items, revision) = (Vec::new(), found.at);
-    for resource in resources_in(namespace, kind, &found.entries) {
-        items.extend(T::read(rest.at(caller, revision), resource).await.map_err(|error| page.problem(error))?);
+    let (mut size, mut next) = (PageSize::default(), found.next);
+    for entry in &found.entries {
+        if size.is_full() {
+            next = Some(start_of(entry).clone());
+            break;
+        }
+        let Some(resource) = resource_of(namespace, kind, entry) else { continue };
+        let item = T::read(rest.at(caller, revision), resource).await.map_err(|error| page.problem(error))?;
+        items.extend(size.count(item));
         consume_budget().await;
     }
-    let next_page_token = found.next.map(|after| PageToken { revision, prefix: begin, after }.encode());
+    let next_page_token = next.map(|after| PageToken { revision, prefix: begin, after }.encode());
     Ok(reply(StatusCode::OK, revision, [], &Listing { items, next_page_token, revision: revision.get() }))
 }
 
@@ -141,17 +148,22 @@ pub(crate) fn no_lists() -> Problem {
     Problem::invalid("there are no lists in namespace \"-\", where names are etcd prefixes")
 }
 
-/// The resources to which these entries of [`ResourceKind::names_in`] belong.
-pub(crate) fn resources_in(namespace: &Namespace, kind: ResourceKind, entries: &[Entry]) -> Vec<Resource> {
+/// The resource to which an entry of [`ResourceKind::names_in`] belongs.
+pub(crate) fn resource_of(namespace: &Namespace, kind: ResourceKind, entry: &Entry) -> Option<Resource> {
     let names_at = kind.names_in(namespace).map_or(0, |names| names.len());
-    let resources = entries.iter().filter_map(|entry| {
-        let name = match entry {
-            Entry::Folder { prefix, .. } => &prefix[names_at..prefix.len() - 1],
-            Entry::Key(kv) => &kv.key[names_at..],
-        };
-        Resource::new(namespace.clone(), kind, &name_of(name)?).ok()
-    });
-    resources.collect()
+    let name = match entry {
+        Entry::Folder { prefix, .. } => &prefix[names_at..prefix.len() - 1],
+        Entry::Key(kv) => &kv.key[names_at..],
+    };
+    Resource::new(namespace.clone(), kind, &name_of(name)?).ok()
+}
+
+/// The start of a page whose first entry is `entry`.
+pub(crate) const fn start_of(entry: &Entry) -> &Bytes {
+    match entry {
+        Entry::Folder { prefix, .. } => prefix,
+        Entry::Key(kv) => &kv.key,
+    }
 }
 
 /// Unescapes a name in a key. Each name has one valid spelling; `None` for others, which this API never writes.

@@ -17,10 +17,10 @@ use tokio::task::coop::consume_budget;
 use utoipa::ToSchema;
 
 use crate::config::set_list::next_set;
-use crate::lists::{Listing, no_lists, resources_in};
+use crate::lists::{Listing, no_lists, resource_of, start_of};
 use crate::problem::Problem;
 use crate::request::caller::Caller;
-use crate::request::page::{Page, PageParams, PageToken};
+use crate::request::page::{Page, PageParams, PageSize, PageToken};
 use crate::request::path::NamespacePath;
 use crate::request::query::Query;
 use crate::request::reply::reply;
@@ -150,6 +150,7 @@ pub(crate) async fn list(
         names_left: NAMES_MAX,
         items_left: usize::try_from(page.limit).unwrap_or(usize::MAX),
         items: Vec::new(),
+        size: PageSize::default(),
     };
     let mut place = page.from.as_ref().and_then(|place| place_in(&place.after)).unwrap_or((0, Bytes::new()));
     let next = loop {
@@ -200,6 +201,7 @@ struct Search<'a> {
     names_left: usize,
     items_left: usize,
     items: Vec<FoundResource>,
+    size: PageSize,
 }
 
 impl Search<'_> {
@@ -223,20 +225,20 @@ impl Search<'_> {
         let found = self.rest.handle.search(self.caller, request, self.names_left, fits).await?;
         self.revision = found.at;
         self.names_left = self.names_left.saturating_sub(found.looks);
-        let resources = match kind {
-            Kind::Resources(kind) => resources_in(self.namespace, kind, &found.entries),
-            Kind::Configs | Kind::Sessions | Kind::Keys => Vec::new(),
-        };
-        for resource in resources {
-            let Some(read_fields) = self.rest.lists.get(&resource.kind) else { continue };
-            let (name, url) = (resource.name.clone(), resource.url());
-            if let Some(state) = read_fields(self.rest.at(self.caller, self.revision), resource).await? {
-                self.add(kind, name, url, state);
+        for entry in found.entries {
+            if self.items_left == 0 {
+                return Ok(Some(start_of(&entry).clone()));
             }
             consume_budget().await;
-        }
-        for entry in found.entries {
             match (kind, entry) {
+                (Kind::Resources(of), entry) => {
+                    let Some(resource) = resource_of(self.namespace, of, &entry) else { continue };
+                    let Some(read_fields) = self.rest.lists.get(&resource.kind) else { continue };
+                    let (name, url) = (resource.name.clone(), resource.url());
+                    if let Some(state) = read_fields(self.rest.at(self.caller, self.revision), resource).await? {
+                        self.add(kind, name, url, state);
+                    }
+                }
                 (Kind::Sessions, Entry::Key(kv)) => {
                     let Some(session) = session_of(self.rest, &prefix, &kv, self.revision) else { continue };
                     let state = json!({"id": session.id, "ttl": session.life.ttl});
@@ -279,8 +281,8 @@ impl Search<'_> {
     }
 
     fn add(&mut self, kind: Kind, name: String, resource: String, state: Map<String, Value>) {
-        self.items.push(FoundResource { kind: kind.word(), name, resource, state });
-        self.items_left = self.items_left.saturating_sub(1);
+        self.items.push(self.size.count(FoundResource { kind: kind.word(), name, resource, state }));
+        self.items_left = if self.size.is_full() { 0 } else { self.items_left.saturating_sub(1) };
     }
 }
 

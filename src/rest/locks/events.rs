@@ -12,6 +12,7 @@ use crate::events::framing::Frame;
 use crate::events::resource_stream::ResourceEvents;
 use crate::events::subscription::Subscription;
 use crate::locks::holder::Waiter;
+use crate::locks::queue_of;
 use crate::problem::Problem;
 use crate::problem::documents::Holder;
 use crate::request::caller::Caller;
@@ -111,10 +112,8 @@ impl LockEvents {
     }
 
     async fn queue(&self, rest: &Rest, line: &[&KeyValue], revision: i64) -> Frame {
-        let mut queue = Vec::new();
-        for kv in line.iter().skip(1).take(SHOWN_MAX) {
-            queue.push(Waiter::of(&self.lock, kv).with_name(rest, &self.caller, &self.lock).await);
-        }
+        let waiters = line.iter().skip(1).take(SHOWN_MAX).copied().collect();
+        let queue = queue_of(rest, &self.caller, &self.lock, waiters).await;
         Frame::event("queue", &LockQueue { queue, waiting: line.len().saturating_sub(1), revision })
     }
 }

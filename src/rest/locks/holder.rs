@@ -5,6 +5,7 @@ use recipes::names::{Namespace, SessionId};
 use recipes::{ClaimRecord, ResourceKind};
 use serde::Serialize;
 use serde_json::Value;
+use tokio::task::coop::consume_budget;
 use utoipa::ToSchema;
 
 use crate::problem::documents::{Holder, Mode};
@@ -132,6 +133,8 @@ fn line_of(key: &[u8]) -> &[u8] {
 
 /// The name of a session; `None` if the read fails, because a missing name is no reason to refuse an answer.
 pub(crate) async fn name_of_session(at: ReadAt<'_>, namespace: &Namespace, session: &str) -> Option<String> {
+    // Each loop over claims, candidates or members comes here, and so lets other tasks run.
+    consume_budget().await;
     let key = namespace.session_record(SessionId::parse(session).ok()?);
     let record = at.key(key).await.ok()??;
     SessionRecord::read(&record.value).name

@@ -22,7 +22,7 @@ use crate::locks::holder::Waiter;
 use crate::problem::Problem;
 use crate::problem::documents::Holder;
 use crate::request::caller::Caller;
-use crate::request::page::{Page, PageParams, PageToken};
+use crate::request::page::{Page, PageParams, PageSize, PageToken};
 use crate::request::query::Query;
 use crate::request::reply::reply;
 use crate::request::resource::{Named, Resource};
@@ -100,17 +100,26 @@ pub(crate) async fn show(
     if let (Some(shown), Some(kv)) = (lock.holder.take(), &holder) {
         lock.holder = Some(shown.with_life(&rest, kv).await);
     }
-    let last = waiters.last().filter(|_| has_more);
-    let mut queue = Vec::with_capacity(waiters.len());
-    for kv in &waiters {
-        queue.push(Waiter::of(&resource, kv).with_name(&rest, &caller, &resource).await);
-    }
+    let queue = queue_of(&rest, &caller, &resource, waiters.iter().collect()).await;
+    let last = waiters[..queue.len()].last().filter(|_| has_more || queue.len() < waiters.len());
     let state = LockState {
         lock,
         queue,
         next_page_token: last.map(|last| page_after(revision, &prefix, last.create_revision).encode()),
     };
     Ok(reply(StatusCode::OK, revision, [], &state))
+}
+
+/// The documents of the first waiting claims, as many as fit in a page.
+pub(crate) async fn queue_of(rest: &Rest, caller: &Identity, lock: &Resource, waiters: Vec<&KeyValue>) -> Vec<Waiter> {
+    let (mut queue, mut size) = (Vec::new(), PageSize::default());
+    for kv in waiters {
+        queue.push(size.count(Waiter::of(lock, kv).with_name(rest, caller, lock).await));
+        if size.is_full() {
+            break;
+        }
+    }
+    queue
 }
 
 impl Lock {
@@ -177,7 +186,7 @@ pub(crate) struct Claims {
     pub(crate) kvs: Vec<KeyValue>,
     /// Number of claims on all pages.
     pub(crate) count: i64,
-    pub(crate) next_page_token: Option<String>,
+    has_more: bool,
     /// Store revision of all pages.
     pub(crate) revision: Revision,
 }
@@ -197,9 +206,13 @@ impl Claims {
         let read =
             rest.handle.range(caller, range.with_limit(page.limit)).await.map_err(|error| page.problem(error))?;
         let revision = page.from.map_or(read.revision, |from| from.revision);
-        let last = read.kvs.last().filter(|_| read.more).map(|kv| kv.create_revision);
-        let next_page_token = last.map(|last| page_after(revision, prefix, last).encode());
-        Ok(Self { kvs: read.kvs, count: read.count, next_page_token, revision })
+        Ok(Self { kvs: read.kvs, count: read.count, has_more: read.more, revision })
+    }
+
+    /// The token of the next page, if this page ends after `used` claims.
+    pub(crate) fn next_page_token(&self, prefix: &Bytes, used: usize) -> Option<String> {
+        let last = self.kvs[..used].last().filter(|_| self.has_more || used < self.kvs.len())?;
+        Some(page_after(self.revision, prefix, last.create_revision).encode())
     }
 }
 

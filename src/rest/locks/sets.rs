@@ -6,6 +6,7 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::Response;
 use serde::Serialize;
+use tokio::task::coop::consume_budget;
 use utoipa::ToSchema;
 
 use crate::lists::{Item, list_of};
@@ -14,7 +15,7 @@ use crate::locks::holder::Waiter;
 use crate::problem::Problem;
 use crate::problem::documents::Holder;
 use crate::request::caller::Caller;
-use crate::request::page::PageParams;
+use crate::request::page::{PageParams, PageSize};
 use crate::request::query::Query;
 use crate::request::reply::reply;
 use crate::request::resource::{Named, Resource};
@@ -68,19 +69,21 @@ pub(crate) async fn show(
     resource: Resource,
     query: Query,
 ) -> Result<Response, Problem> {
-    let Claims { kvs, count, next_page_token, revision } =
-        Claims::read(&rest, &caller, &resource.prefix(), query).await?;
+    let claims = Claims::read(&rest, &caller, &resource.prefix(), query).await?;
     let (mut holders, mut queue) = (Vec::new(), Vec::new());
-    for kv in &kvs {
+    let (mut size, mut used) = (PageSize::default(), 0);
+    while let Some(kv) = claims.kvs.get(used).filter(|_| !size.is_full()) {
+        used += 1;
         // The record has the names of the locks. Their queues decide whether the claim holds.
         let claim = rest.handle.locks().known_claim_of(&caller, &resource.claimable(), kv.lease).await;
         match claim.map_err(Problem::of_claims)? {
-            Some(claim) if claim.is_held() => holders.push(Holder::of(&rest, &caller, &resource, kv).await),
-            Some(_) => queue.push(Waiter::of(&resource, kv).with_name(&rest, &caller, &resource).await),
-            None => {}
+            Some(claim) if claim.is_held() => holders.push(size.count(Holder::of(&rest, &caller, &resource, kv).await)),
+            Some(_) => queue.push(size.count(Waiter::of(&resource, kv).with_name(&rest, &caller, &resource).await)),
+            None => consume_budget().await,
         }
     }
-    let set = LockSet { named: resource.named(), claims: count, revision: revision.get() };
+    let (revision, next_page_token) = (claims.revision, claims.next_page_token(&resource.prefix(), used));
+    let set = LockSet { named: resource.named(), claims: claims.count, revision: revision.get() };
     Ok(reply(StatusCode::OK, revision, [], &LockSetState { set, holders, queue, next_page_token }))
 }
 

@@ -19,7 +19,7 @@ use crate::problem::{Kind, Problem};
 use crate::request::body::Json;
 use crate::request::call::Call;
 use crate::request::caller::Caller;
-use crate::request::page::PageParams;
+use crate::request::page::{PageParams, PageSize};
 use crate::request::query::Query;
 use crate::request::reply::reply;
 use crate::request::resource::{Named, Resource};
@@ -148,18 +148,25 @@ pub(crate) async fn show_semaphore(
 
 async fn show(rest: &Rest, caller: &Identity, resource: &Resource, query: Query) -> Result<Response, Problem> {
     let prefix = resource.prefix();
-    let Claims { kvs, next_page_token, revision, .. } = Claims::read(rest, caller, &prefix, query).await?;
+    let claims = Claims::read(rest, caller, &prefix, query).await?;
+    let revision = claims.revision;
     let found = SharedLock::of(rest.at(caller, revision), resource).await.map_err(Problem::of_read)?;
     let (lock, last_holder) =
         found.ok_or_else(|| Problem::new(Kind::SemaphoreNotFound, format!("{}: {NO_LIMIT}", resource.name)))?;
     let (mut holders, mut queue) = (Vec::new(), Vec::new());
-    for kv in kvs.iter().filter(|kv| !kv.key.starts_with(&sharers(&prefix))) {
+    let (mut size, mut used) = (PageSize::default(), 0);
+    while let Some(kv) = claims.kvs.get(used).filter(|_| !size.is_full()) {
+        used += 1;
+        if kv.key.starts_with(&sharers(&prefix)) {
+            continue;
+        }
         if kv.create_revision <= last_holder {
-            holders.push(Holder::of(rest, caller, resource, kv).await);
+            holders.push(size.count(Holder::of(rest, caller, resource, kv).await));
         } else {
-            queue.push(Waiter::of(resource, kv).with_name(rest, caller, resource).await);
+            queue.push(size.count(Waiter::of(resource, kv).with_name(rest, caller, resource).await));
         }
     }
+    let next_page_token = claims.next_page_token(&prefix, used);
     Ok(reply(StatusCode::OK, revision, [], &SharedLockState { lock, holders, queue, next_page_token }))
 }
 

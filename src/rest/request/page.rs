@@ -11,6 +11,8 @@ use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::{Buf, BufMut, Bytes};
 use model::Revision;
+use recipes::json_memory;
+use serde::Serialize;
 use utoipa::IntoParams;
 
 use crate::problem::{Kind, Problem};
@@ -23,6 +25,13 @@ const LIMIT_DEFAULT: i64 = 100;
 
 /// Maximum number of entries of a page.
 const LIMIT_MAX: i64 = 1000;
+
+/// Memory of the entries in bytes at which a page, an event or a nested list is full.
+const PAGE_BYTES_MAX: usize = 8 * 1024 * 1024;
+
+/// The memory that the entries of a page need so far. Clients decide how large an entry is, so their number alone is no bound.
+#[derive(Debug, Default)]
+pub(crate) struct PageSize(usize);
 
 /// A requested page.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -53,6 +62,19 @@ pub(crate) struct PageParams {
     limit: Option<i64>,
     /// `next_page_token` of the previous page
     page_token: Option<String>,
+}
+
+impl PageSize {
+    /// Counts an entry, and returns it.
+    pub(crate) fn count<T: Serialize>(&mut self, entry: T) -> T {
+        self.0 += serde_json::to_vec(&entry).map_or(0, |text| json_memory(&text));
+        entry
+    }
+
+    /// Whether the page must end. An empty page is never full.
+    pub(crate) const fn is_full(&self) -> bool {
+        self.0 >= PAGE_BYTES_MAX
+    }
 }
 
 impl Page {

@@ -6,8 +6,8 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use model::KeyValue;
-use recipes::is_managed;
+use model::{KeyValue, RangeResponse};
+use recipes::{is_managed, json_memory};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use utoipa::ToSchema;
@@ -15,6 +15,9 @@ use utoipa::ToSchema;
 use crate::problem::Problem;
 use crate::request::duration::Span;
 use crate::request::query::Query;
+
+/// Memory in bytes that the parsed JSON of one page or one configuration may need.
+pub(crate) const PARSED_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 /// Encoding of a value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -96,6 +99,24 @@ impl RequestedEncoding {
             Ok(text) if self != Self::Base64 => EncodedValue { value: text.into(), encoding: Encoding::Utf8 },
             _ => EncodedValue { value: STANDARD.encode(bytes).into(), encoding: Encoding::Base64 },
         }
+    }
+
+    /// The number of values, from the first one, that one page can show. It shows at least one.
+    pub(crate) fn fitting<'v>(self, values: impl Iterator<Item = &'v [u8]>) -> usize {
+        let mut memory = 0;
+        let fitting = values.take_while(|value| {
+            let has_room = memory < PARSED_BYTES_MAX;
+            memory += if self == Self::Json { json_memory(value) } else { 0 };
+            has_room
+        });
+        fitting.count()
+    }
+
+    /// Removes the keys that do not fit in the page.
+    pub(crate) fn cut(self, read: &mut RangeResponse) {
+        let fitting = self.fitting(read.kvs.iter().map(|kv| &kv.value[..]));
+        read.more |= fitting < read.kvs.len();
+        read.kvs.truncate(fitting);
     }
 
     /// The document of a key with its value.

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use node::Claim;
 use recipes::names::{Namespace, SessionId};
-use recipes::{ClaimRecord, PLACES_MAX, ResourceKind};
+use recipes::{ClaimRecord, ResourceKind};
 use serde::Serialize;
 use tokio::task::coop::consume_budget;
 use utoipa::ToSchema;
@@ -62,7 +62,7 @@ pub(crate) async fn claimed_resources(at: ReadAt<'_>, namespace: &Namespace, ses
     for key in at.rest.handle.leases().keys(session.lease()) {
         consume_budget().await;
         let found = if namespace.is_verbatim() {
-            let record = record_of(at, namespace, key.clone()).await;
+            let record = record_of(at, key.clone()).await;
             in_records.extend(record.keys.iter().cloned().map(Bytes::from));
             claimed_verbatim(&key, &record, session)
         } else {
@@ -70,7 +70,7 @@ pub(crate) async fn claimed_resources(at: ReadAt<'_>, namespace: &Namespace, ses
         };
         let Some(resource) = found else { continue };
         if resource.kind == ResourceKind::LockSets {
-            in_records.extend(record_of(at, namespace, key.clone()).await.keys.into_iter().map(Bytes::from));
+            in_records.extend(record_of(at, key.clone()).await.keys.into_iter().map(Bytes::from));
         }
         claims.push((key, resource));
     }
@@ -78,11 +78,8 @@ pub(crate) async fn claimed_resources(at: ReadAt<'_>, namespace: &Namespace, ses
     claims.into_iter().map(|(_, resource)| resource).collect()
 }
 
-/// The record in a claim's key. Another client may have written a large value, so it has at most as many keys as a claim can have.
-async fn record_of(at: ReadAt<'_>, namespace: &Namespace, key: Bytes) -> ClaimRecord {
+/// The record in a claim's key.
+async fn record_of(at: ReadAt<'_>, key: Bytes) -> ClaimRecord {
     let Some(kv) = at.key(key).await.ok().flatten() else { return ClaimRecord::default() };
-    let read = || ClaimRecord::read(&kv.value);
-    let mut record = at.rest.rendering.run(namespace, kv.value.len(), read).await;
-    record.keys.truncate(PLACES_MAX);
-    record
+    ClaimRecord::read(&kv.value)
 }

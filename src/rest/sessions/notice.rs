@@ -2,6 +2,7 @@
 //! it, and it ends with the session.
 
 use model::Revision;
+use recipes::RecordBound;
 use recipes::names::{Namespace, SessionId};
 use serde::{Deserialize, Serialize};
 
@@ -43,7 +44,7 @@ impl Notice {
 
     /// Parses a stored notice; `None` for values of other clients.
     pub(crate) fn read(value: &[u8]) -> Option<Self> {
-        serde_json::from_slice(value).ok()
+        RecordBound::SMALL.read(value)
     }
 
     /// The last notice to the session.

@@ -6,13 +6,16 @@ use std::time::Duration;
 use bytes::Bytes;
 use model::LeaseId;
 use node::LeaseLife;
-use recipes::LockDelay;
+use recipes::{LockDelay, SESSION_BOUND};
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 use utoipa::ToSchema;
 
 use crate::request::duration::Span;
 use crate::state::Rest;
+
+/// Longest name of a session, and longest value of a label, in bytes.
+pub(crate) const TEXT_BYTES_MAX: usize = 256;
 
 /// Longest wait for the leader, which has the remaining lifetimes.
 const LIFE_DEADLINE: Duration = Duration::from_secs(1);
@@ -50,7 +53,9 @@ pub(crate) struct SessionRecord {
 impl SessionRecord {
     /// Parses a stored record. A foreign value is an empty record.
     pub(crate) fn read(value: &[u8]) -> Self {
-        serde_json::from_slice(value).unwrap_or_default()
+        // An answer can repeat the name for each of thousands of claims.
+        let fits = |record: &Self| record.name.as_ref().is_none_or(|name| name.len() <= TEXT_BYTES_MAX);
+        SESSION_BOUND.read(value).filter(fits).unwrap_or_default()
     }
 
     /// The value to store.

@@ -10,16 +10,13 @@ use utoipa::ToSchema;
 
 use crate::problem::Problem;
 use crate::request::duration::Span;
-use crate::sessions::record::SessionRecord;
+use crate::sessions::record::{SessionRecord, TEXT_BYTES_MAX};
 
 /// Default TTL of a session: short, so that the claims of a crashed client end soon.
 const TTL_DEFAULT: Duration = Duration::from_secs(10);
 
 /// Longest TTL of a session.
 const TTL_MAX: Duration = Duration::from_secs(365 * 24 * 3600);
-
-/// Longest name of a session, and longest value of a label, in bytes.
-const TEXT_BYTES_MAX: usize = 256;
 
 /// Maximum number of labels of a session.
 const LABELS_MAX: usize = 64;

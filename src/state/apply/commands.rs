@@ -8,8 +8,8 @@ use model::{
     AlarmChange, AuthCommand, Change, Command, Event, EventKind, Identity, KeyRange, KeyValue, LeaseChange,
     LeaseCheckpoint, LeaseId, Level, LogId, Proposal, Rejection, Revision, Right, SetQuota, Usage,
 };
-use recipes::Guard;
 use recipes::sync::election_led;
+use recipes::{Guard, Ledger};
 
 use crate::apply::long_work::KEYS_OF_A_MILLISECOND;
 use crate::apply::machine::Group;
@@ -36,11 +36,10 @@ impl Machine {
             Command::Delete(delete) => delete.range.is_wide(),
             Command::Txn(txn) => txn.ranges().any(KeyRange::is_wide),
             Command::LeaseRevoke { id } | Command::LeaseExpire { id, .. } => {
-                let keys = self.shared.leases.read().keys(*id);
+                let leases = self.shared.leases.read();
                 // The end of a leadership reads all candidates.
-                keys.is_some_and(|keys| {
-                    keys.len() > KEYS_OF_A_MILLISECOND || keys.iter().any(|key| election_led(key).is_some())
-                })
+                leases.size(*id).weight() > KEYS_OF_A_MILLISECOND as i64
+                    || leases.keys(*id).is_some_and(|keys| keys.iter().any(|key| election_led(key).is_some()))
             }
             Command::Guarded { command, .. } => self.may_take_long(command),
             _ => false,
@@ -89,12 +88,16 @@ impl Machine {
     ) -> Result<Outcome, ReadError> {
         let malformed = |error: recipes::CodecError| Fault::MalformedEntry { log_id, reason: error.to_string() };
         match command {
-            Command::Put(put) => self.batch(group, |batch, _| {
+            Command::Put(put) => self.batch(group, identity, |batch, _| {
                 batch.check_put(&put)?;
                 batch.put(&put).map(Outcome::Put)
             }),
-            Command::Delete(delete) => self.batch(group, |batch, _| batch.delete(&delete).map(Outcome::Delete)),
-            Command::Txn(txn) => self.batch(group, |batch, _| txn::execute(batch, &txn).map(Outcome::Txn)),
+            Command::Delete(delete) => {
+                self.batch(group, identity, |batch, _| batch.delete(&delete).map(Outcome::Delete))
+            }
+            Command::Txn(txn) => {
+                self.batch(group, identity, |batch, is_limited| txn::execute(batch, &txn, is_limited).map(Outcome::Txn))
+            }
             Command::Recipe(encoded) => {
                 let is_release = recipes::Command::is_release(&encoded);
                 let recipe = recipes::Command::decode(encoded).map_err(malformed)?;
@@ -162,13 +165,19 @@ impl Machine {
         }
     }
 
-    /// Lets `command` write a batch and commits it, unless the command is refused or would exceed a namespace's quota.
+    /// Lets `command` write a batch and commits it, unless the command is refused or would exceed a limit. Its second
+    /// argument is true if the limits for users other than root apply.
     fn batch(
         &mut self,
         group: &mut Group,
-        command: impl FnOnce(&mut WriteBatch<'_>, &mut Queues) -> Result<Outcome, ReadError>,
+        identity: &Identity,
+        command: impl FnOnce(&mut WriteBatch<'_>, bool) -> Result<Outcome, ReadError>,
     ) -> Result<Outcome, ReadError> {
-        let (outcome, written) = self.write(group, command)?;
+        let is_limited = !self.auth.rights(identity)?.is_all();
+        let (outcome, written) = self.write(group, |batch, _| command(batch, is_limited))?;
+        if is_limited {
+            self.shared.leases.read().admit(&written.events)?;
+        }
         self.shared.tenants.read().admit(&written.events)?;
         self.take_in(group, written)?;
         Ok(outcome)
@@ -221,6 +230,9 @@ impl Machine {
 
     fn change_auth(&mut self, group: &mut Group, log_id: LogId, command: AuthCommand) -> Result<Outcome, Rejection> {
         self.auth.check(&command)?;
+        if let AuthCommand::UserDelete { name } = &command {
+            self.shared.leases.write().disown(name);
+        }
         group.auth.extend(Arc::make_mut(&mut self.auth).execute(command, log_id.index, &mut self.facts));
         Ok(Outcome::AuthChanged)
     }

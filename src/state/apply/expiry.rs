@@ -13,10 +13,10 @@ use model::{KeyValue, LeaseId, PutRequest, Rejection};
 use recipes::sync::{self, Succession};
 use recipes::{ClaimRecord, LockDelay};
 
-use crate::apply::queues::Queues;
-use crate::apply::write_batch::{COST_MAX, WriteBatch};
+use crate::apply::queues::{LINE_WEIGHT_MAX, Queues};
+use crate::apply::write_batch::WriteBatch;
 use crate::read::lookup;
-use crate::read::range::{Keys, cost};
+use crate::read::range::{COST_MAX, Keys, cost};
 use crate::{DataSize, Fault, ReadError};
 
 /// Maximum number of locks of a session that stay taken for its lock delay. Further ones are free at once.
@@ -24,6 +24,9 @@ const DELAYED_LOCKS_MAX: usize = 10_000;
 
 /// Maximum number of keys that are examined as the record of a session. Clients can attach others with similar names.
 const SESSION_RECORDS_MAX: usize = 16;
+
+/// Maximum size of the values that are examined as records of claims on several lines. Parsing them can take 0.2 s.
+const RECORD_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 /// Deletes the keys of a lease.
 pub(crate) fn delete(batch: &mut WriteBatch<'_>, keys: &BTreeSet<Bytes>) -> Result<(), ReadError> {
@@ -59,7 +62,7 @@ pub(crate) fn end_without_key(batch: &mut WriteBatch<'_>) -> Result<(), ReadErro
         // The data on one lease is limited when it is attached.
         let is_first = size == DataSize::default();
         size = size + DataSize { keys: rest.len() as i64, ..batch.leases().read().size(*lease) };
-        if !is_first && size.keys + size.kib > COST_MAX as i64 {
+        if !is_first && size.weight() > COST_MAX as i64 {
             return Err(Rejection::RequestTooLarge.into());
         }
         delete_all(batch, rest, &succession)?;
@@ -149,7 +152,7 @@ fn lock_delay(batch: &WriteBatch<'_>, lease: LeaseId, keys: &BTreeSet<Bytes>) ->
 }
 
 /// The keys of the locks that the session held: those at the front of their lines, without those of claims on several
-/// lines that still waited.
+/// lines that still waited. If lines or records are too long to read, the remaining claims count as held.
 fn held(
     batch: &WriteBatch<'_>,
     queues: &mut Queues,
@@ -159,15 +162,27 @@ fn held(
 ) -> Result<BTreeSet<Bytes>, Fault> {
     let mut held = BTreeSet::new();
     let claims = keys.iter().filter_map(|KeyValue { key, .. }| Some((key, delay.line_of(key, lease)?)));
+    let mut weight_left = LINE_WEIGHT_MAX;
     for (key, line) in claims.take(DELAYED_LOCKS_MAX) {
-        if queues.get(batch.view(), &line)?.head().is_some_and(|head| head.key == key) {
+        let (is_held, weight) = match (weight_left > 0).then(|| queues.get(batch, &line, weight_left)) {
+            Some(Ok(line)) => (line.queue.head().is_some_and(|head| head.key == key), line.weight),
+            Some(Err(ReadError::Rejected(_))) | None => (true, weight_left),
+            Some(Err(ReadError::Fault(fault))) => return Err(fault),
+        };
+        weight_left -= weight;
+        if is_held {
             held.insert(key.clone());
         }
     }
     if held.is_empty() {
         return Ok(held);
     }
-    for set in keys.iter().map(|kv| ClaimRecord::read(&kv.value).keys) {
+    let mut bytes = 0;
+    let records = keys.iter().filter(|kv| kv.value.starts_with(b"{")).take_while(|kv| {
+        bytes += kv.value.len();
+        bytes <= RECORD_BYTES_MAX
+    });
+    for set in records.map(|kv| ClaimRecord::read(&kv.value).keys) {
         if set.iter().any(|key| !held.contains(key.as_bytes())) {
             for key in &set {
                 held.remove(key.as_bytes());

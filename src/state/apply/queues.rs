@@ -7,24 +7,36 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use model::{Event, EventKind, KeyRange, Revision};
+use model::{Event, EventKind, KeyRange, Rejection, Revision};
 use recipes::Queue;
 
-use crate::Fault;
 use crate::apply::available_messages::AvailableMessages;
 use crate::apply::long_work::{LongWork, work_on};
 use crate::apply::prefix_map::PrefixMap;
 use crate::apply::queue_heads::QueueHeads;
+use crate::apply::write_batch::WriteBatch;
 use crate::layers::ReadView;
-use crate::read::scan::Merge;
+use crate::read::range::COST_MAX;
+use crate::{DataSize, Fault, ReadError};
 
 /// Maximum number of queues in memory. Beyond it, those without contenders are dropped, and if that is not enough, all.
 const QUEUES_MAX: usize = 16_384;
 
+/// Maximum [weight](DataSize::weight) of the keys of a queue. Clients can write any keys under a prefix, and all writes wait while
+/// they are read.
+pub(crate) const LINE_WEIGHT_MAX: i64 = COST_MAX as i64;
+
+/// A queue, and the [weight](DataSize::weight) of its keys.
+#[derive(Debug, Default)]
+pub(crate) struct Line {
+    pub(crate) queue: Queue,
+    pub(crate) weight: i64,
+}
+
 /// The index of contenders.
 #[derive(Debug)]
 pub(crate) struct Queues {
-    by_prefix: PrefixMap<Queue>,
+    by_prefix: PrefixMap<Line>,
     /// The messages of work queues.
     pub(crate) messages: AvailableMessages,
     heads: Arc<QueueHeads>,
@@ -38,21 +50,21 @@ impl Queues {
         Self { by_prefix: PrefixMap::new(), messages: AvailableMessages::new(), heads, long_work }
     }
 
-    /// The queue of a prefix in the state of `view`.
-    pub(crate) fn get(&mut self, view: &ReadView, prefix: &Bytes) -> Result<&Queue, Fault> {
+    /// The queue of a prefix before the command of `batch`. Refuses one that is heavier than `weight_max`, whether or not it is in memory.
+    pub(crate) fn get(&mut self, batch: &WriteBatch<'_>, prefix: &Bytes, weight_max: i64) -> Result<&Line, ReadError> {
         if self.by_prefix.get(prefix).is_none() {
             self.make_room();
             let range = KeyRange::prefix(prefix.clone());
-            let mut queue = Ok(Queue::default());
-            work_on(keys_within(view, &range), self.long_work, &mut || queue = scan(view, &range));
-            let queue = queue?;
-            if let Some(contender) = queue.nth(queue.len() / 2) {
+            let mut line = Ok(Line::default());
+            work_on(scan_weight(batch.view(), &range), self.long_work, &mut || line = scan(batch, &range, weight_max));
+            let line = line?;
+            if let Some(contender) = line.queue.nth(line.queue.len() / 2) {
                 // Drops some of the queues that have the same keys, if there are too many.
                 self.for_each_prefix_of(&contender.key, |_, _| {});
             }
-            self.by_prefix.insert(prefix, queue);
+            self.by_prefix.insert(prefix, line);
         }
-        Ok(self.by_prefix.get(prefix).expect("it was inserted"))
+        self.by_prefix.get(prefix).filter(|line| line.weight <= weight_max).ok_or(Rejection::RequestTooLarge.into())
     }
 
     /// The available messages of a work queue in the state of `view`.
@@ -63,7 +75,7 @@ impl Queues {
         holds: &Bytes,
     ) -> Result<&Queue, Fault> {
         if self.messages.get(messages, holds).is_none() {
-            let keys = [messages, holds].map(|prefix| keys_within(view, &KeyRange::prefix(prefix.clone())));
+            let keys = [messages, holds].map(|prefix| scan_weight(view, &KeyRange::prefix(prefix.clone())));
             let mut built = Ok(());
             let build = &mut || built = self.messages.build(view, messages, holds);
             work_on(keys.iter().sum(), self.long_work, build);
@@ -81,7 +93,8 @@ impl Queues {
         let created = event.previous.as_ref().map(|previous| previous.create_revision);
         let heads = Arc::clone(&self.heads);
         let first = |queue: &Queue| queue.head().map(|first| first.create_revision);
-        self.for_each_prefix_of(key, |prefix, queue| {
+        self.for_each_prefix_of(key, |prefix, Line { queue, weight }| {
+            *weight += DataSize::step(event).weight();
             let before = first(queue);
             match event.kind {
                 EventKind::Put => queue.join(&event.kv),
@@ -95,7 +108,7 @@ impl Queues {
     }
 
     /// Visits the queues in which `key` contends, and drops some if there are too many.
-    fn for_each_prefix_of(&mut self, key: &[u8], visit: impl FnMut(&Bytes, &mut Queue)) {
+    fn for_each_prefix_of(&mut self, key: &[u8], visit: impl FnMut(&Bytes, &mut Line)) {
         for (prefix, _) in self.by_prefix.visit(key, visit) {
             self.heads.change(&prefix, None, 0);
         }
@@ -103,7 +116,7 @@ impl Queues {
 
     fn make_room(&mut self) {
         if self.by_prefix.len() >= QUEUES_MAX {
-            self.by_prefix.retain(|queue| !queue.is_empty());
+            self.by_prefix.retain(|line| !line.queue.is_empty());
         }
         if self.by_prefix.len() >= QUEUES_MAX {
             self.by_prefix.clear();
@@ -112,16 +125,26 @@ impl Queues {
     }
 }
 
-/// Approximate number of keys in a range.
-fn keys_within(view: &ReadView, range: &KeyRange) -> i64 {
-    view.shared.key_counts.read().size_within(range).keys
+/// Approximate weight of the keys and the garbage in a range.
+fn scan_weight(view: &ReadView, range: &KeyRange) -> i64 {
+    let live = view.shared.key_counts.read().size_within(range).weight();
+    live + view.shared.garbage_within(range)
 }
 
-/// The contenders in the state of `view`.
-fn scan(view: &ReadView, range: &KeyRange) -> Result<Queue, Fault> {
-    let mut queue = Queue::default();
-    for found in Merge::open(view, range, view.revision) {
-        queue.join(&found?.into_kv()?);
+/// The contenders before the command of `batch`, unless they are heavier than `weight_max`.
+fn scan(batch: &WriteBatch<'_>, range: &KeyRange, weight_max: i64) -> Result<Line, ReadError> {
+    // The whole blocks are a part of the range, so the scan would refuse it too.
+    if batch.view().shared.key_counts.read().size_within(range).weight() > weight_max {
+        return Err(Rejection::RequestTooLarge.into());
     }
-    Ok(queue)
+    let mut line = Line::default();
+    for found in batch.scan_before(range) {
+        let kv = found?.into_kv()?;
+        line.weight += DataSize::of(&kv).weight();
+        if line.weight > weight_max {
+            return Err(Rejection::RequestTooLarge.into());
+        }
+        line.queue.join(&kv);
+    }
+    Ok(line)
 }

@@ -14,13 +14,10 @@ use model::{Identity, KeyRange, KeyValue, LeaseId, PutRequest, Rejection, Revisi
 use recipes::{Ledger, Owner, Queue};
 
 use crate::ReadError;
-use crate::apply::queues::Queues;
+use crate::apply::queues::{LINE_WEIGHT_MAX, Queues};
 use crate::apply::write_batch::WriteBatch;
+use crate::facts::lease::LEASE_SIZE_MAX;
 use crate::facts::permission::Caller;
-
-/// Maximum number of keys on a lease to which a recipe attaches keys, if its user is limited to some keys. Each KiB of a
-/// large value counts as another key. The end of the lease deletes all of them in one revision.
-const LEASE_SIZE_MAX: i64 = if cfg!(test) { 500 } else { 250_000 };
 
 /// The ledger of one command.
 pub(crate) struct BatchLedger<'a, 'd> {
@@ -34,29 +31,6 @@ pub(crate) struct BatchLedger<'a, 'd> {
 }
 
 impl BatchLedger<'_, '_> {
-    /// Checks that the command acts for a session of the access token's subject.
-    pub(crate) fn permit(&mut self, owner: Owner<'_>) -> Result<(), ReadError> {
-        if self.caller.identity.grant.is_none() || self.caller.rights.is_all() {
-            return Ok(());
-        }
-        let first;
-        let key = match owner {
-            Owner::Any => return Ok(()),
-            Owner::Session(lease) => return Ok(self.caller.may_write_lease(self.batch.leases(), lease)?),
-            Owner::OfKey(key) => key,
-            Owner::FirstInLine(prefix) => {
-                let Some(contender) = self.contenders(prefix)?.head() else { return Ok(()) };
-                first = contender.key.clone();
-                &first
-            }
-        };
-        let lease = self.get(key)?.map_or(LeaseId::NONE, |kv| kv.lease);
-        match self.caller.rights.may_with_key(Right::Write, key) {
-            Ok(()) => Ok(()),
-            Err(_) => Ok(self.caller.may_write_lease(self.batch.leases(), lease)?),
-        }
-    }
-
     fn may_write(&self, key: &[u8]) -> Result<(), Rejection> {
         let rights = self.caller.rights;
         rights.may_with_key(Right::Write, key).or_else(|_| rights.may_with_key(self.right, key))
@@ -82,7 +56,7 @@ impl Ledger for BatchLedger<'_, '_> {
 
     fn contenders(&mut self, prefix: &Bytes) -> Result<&Queue, ReadError> {
         self.caller.rights.may(Right::Read, &KeyRange::prefix(prefix.clone()))?;
-        Ok(self.queues.get(self.batch.view(), prefix)?)
+        Ok(&self.queues.get(self.batch, prefix, LINE_WEIGHT_MAX)?.queue)
     }
 
     fn available_messages(&mut self, messages: &Bytes, holds: &Bytes) -> Result<&Queue, ReadError> {
@@ -90,6 +64,29 @@ impl Ledger for BatchLedger<'_, '_> {
             self.caller.rights.may(Right::Read, &KeyRange::prefix(prefix.clone()))?;
         }
         Ok(self.queues.available_messages(self.batch.view(), messages, holds)?)
+    }
+
+    /// Only the subject of an access token needs this check. For a user, each write checks the lease.
+    fn permit(&mut self, owner: Owner<'_>) -> Result<(), ReadError> {
+        if self.caller.identity.grant.is_none() || self.caller.rights.is_all() {
+            return Ok(());
+        }
+        let first;
+        let key = match owner {
+            Owner::Any => return Ok(()),
+            Owner::Session(lease) => return Ok(self.caller.may_write_lease(self.batch.leases(), lease)?),
+            Owner::OfKey(key) => key,
+            Owner::FirstInLine(prefix) => {
+                let Some(contender) = self.contenders(prefix)?.head() else { return Ok(()) };
+                first = contender.key.clone();
+                &first
+            }
+        };
+        let lease = self.get(key)?.map_or(LeaseId::NONE, |kv| kv.lease);
+        match self.caller.rights.may_with_key(Right::Write, key) {
+            Ok(()) => Ok(()),
+            Err(_) => Ok(self.caller.may_write_lease(self.batch.leases(), lease)?),
+        }
     }
 
     fn permit_to_take_part(&self, key: &[u8]) -> Result<(), ReadError> {
@@ -108,7 +105,7 @@ impl Ledger for BatchLedger<'_, '_> {
             self.caller.may_write_lease(self.batch.leases(), lease)?;
         }
         let data = self.batch.leases().read().size(lease);
-        if !self.caller.rights.is_all() && data.keys + data.kib >= LEASE_SIZE_MAX {
+        if !self.caller.rights.is_all() && data.weight() >= LEASE_SIZE_MAX {
             return Err(Rejection::RequestTooLarge.into());
         }
         let put = PutRequest { key, value, lease, ..PutRequest::default() };

@@ -10,19 +10,23 @@ use model::{
     Rejection, Revision, TxnRequest, TxnResponse,
 };
 
-use crate::apply::write_batch::{COST_MAX, WriteBatch};
+use crate::apply::write_batch::WriteBatch;
 use crate::layers::ReadView;
-use crate::read::range::{self, Answer, Keys, KeysAt, ReadBounds, cost};
+use crate::read::range::{self, Answer, COST_MAX, Keys, KeysAt, ReadBounds, cost};
 use crate::{Fault, ReadError};
 
 /// Maximum size in bytes of the answers to all ranges of a transaction with several ranges.
 const ANSWER_BYTES_MAX: usize = 64 * 1024 * 1024;
 
-/// Bounds of each range.
-const BOUNDS: ReadBounds = ReadBounds { bytes_max: 256 * 1024 * 1024, ..ReadBounds::NONE };
+/// Maximum size in bytes of the answer to each range.
+const RANGE_BYTES_MAX: usize = 256 * 1024 * 1024;
 
 /// Maximum [cost] of the keys that a transaction reads one by one. All operations can have large values.
 const SINGLES_COST_MAX: usize = 2 * COST_MAX;
+
+/// Maximum [cost] of all ranges, the last one included, in a write of a user other than root. Members estimate the size of a
+/// write before they propose it. This limit stops writes that the estimate misses.
+const LIMITED_COST_MAX: usize = COST_MAX + COST_MAX / 5;
 
 /// Cost of each range in addition to that of its keys: a count reads the keys at the edges of its range.
 const RANGE_COST: usize = COST_MAX / 500;
@@ -33,6 +37,8 @@ const RANGE_COST: usize = COST_MAX / 500;
 /// transaction.
 #[derive(Default)]
 struct TxnCost {
+    /// Whether [`LIMITED_COST_MAX`] applies.
+    is_limited: bool,
     answer_bytes: usize,
     /// [Cost](cost) of the keys in ranges.
     cost: usize,
@@ -58,10 +64,16 @@ impl TxnCost {
         Ok(())
     }
 
+    /// The cost that the present range may still have.
+    const fn cost_left(&self) -> usize {
+        if self.is_limited { LIMITED_COST_MAX.saturating_sub(self.cost) } else { usize::MAX }
+    }
+
     /// Answers a range, or refuses it.
     fn range(&mut self, keys: &impl Keys, range: &RangeRequest, header: Revision) -> Result<RangeResponse, ReadError> {
         self.begin_range(&range.range)?;
-        let Answer { response, cost } = range::read(keys, range, header, BOUNDS)?.expect("there is no such bound");
+        let bounds = ReadBounds { cost_max: self.cost_left(), bytes_max: RANGE_BYTES_MAX };
+        let Answer { response, cost } = range::read(keys, range, header, bounds)?.ok_or(Rejection::RequestTooLarge)?;
         let answer_bytes: usize = response.kvs.iter().map(|kv| kv.key.len() + kv.value.len()).sum();
         if self.answer_bytes > 0 && self.answer_bytes + answer_bytes > ANSWER_BYTES_MAX {
             return Err(Rejection::RequestTooLarge.into());
@@ -75,12 +87,17 @@ impl TxnCost {
 }
 
 /// Executes a transaction, or refuses it as a whole. If it writes, [`answer_past`] has to complete the response.
-pub(crate) fn execute(batch: &mut WriteBatch<'_>, txn: &TxnRequest) -> Result<TxnResponse, ReadError> {
+/// `is_limited` marks a write of a user other than root.
+pub(crate) fn execute(
+    batch: &mut WriteBatch<'_>,
+    txn: &TxnRequest,
+    is_limited: bool,
+) -> Result<TxnResponse, ReadError> {
     let has_inner = txn.success.iter().chain(&txn.failure).any(|op| matches!(op, Op::Txn(_)));
     if has_inner || txn.ranges().filter(|range| range.is_wide()).count() > 1 {
         batch.record_scans();
     }
-    let mut spent = TxnCost::default();
+    let mut spent = TxnCost { is_limited, ..TxnCost::default() };
     let path = Path::choose(batch, txn, &mut spent)?;
     path.check(batch, &mut spent)?;
     let mut response = path.execute(batch, &mut spent, txn.is_read_only())?;
@@ -188,7 +205,9 @@ impl<'a> Path<'a> {
                 Op::Delete(delete) => {
                     spent.begin_range(&delete.range)?;
                     let response = batch.delete(delete)?;
-                    spent.cost += usize::try_from(response.deleted).unwrap_or(usize::MAX);
+                    if delete.range.is_wide() {
+                        spent.cost += batch.take_cost();
+                    }
                     OpResponse::Delete(response)
                 }
                 Op::Txn(_) => {
@@ -223,6 +242,9 @@ fn holds(batch: &WriteBatch<'_>, compare: &Compare, spent: &mut TxnCost) -> Resu
                 is_empty = false;
                 let kv = found?.into_kv()?;
                 spent.cost += cost(&kv);
+                if spent.cost_left() == 0 {
+                    return Err(Rejection::RequestTooLarge.into());
+                }
                 if !holds_for(&kv, compare) {
                     return Ok(false);
                 }

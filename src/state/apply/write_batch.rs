@@ -19,7 +19,7 @@ use crate::facts::lease::LeaseTable;
 use crate::layers::ReadView;
 use crate::read::count::CountedBlocks;
 use crate::read::key_counts::{self, BLOCK_KEYS_MAX};
-use crate::read::range::{Keys, cost};
+use crate::read::range::{COST_MAX, Keys, cost};
 use crate::read::read_parts::{Piece, ReadParts, Recorder};
 use crate::read::scan::{self, Lane, Merge};
 use crate::stored::{Candidate, Version};
@@ -28,10 +28,6 @@ use crate::{Fault, ReadError};
 /// Number of keys up to which a linear search is used. Most commands have fewer, and an index costs more than that
 /// search.
 const UNINDEXED_MAX: usize = if cfg!(test) { 2 } else { 16 };
-
-/// Maximum [cost] of what a command reads before it is refused more: about half a second, during which no other write is
-/// applied.
-pub(crate) const COST_MAX: usize = if cfg!(test) { 1_000 } else { 500_000 };
 
 /// The writes of one command.
 pub(crate) struct WriteBatch<'a> {
@@ -49,7 +45,7 @@ pub(crate) struct WriteBatch<'a> {
     parts: RefCell<ReadParts>,
     /// Whether scans record what they read.
     records_scans: bool,
-    /// [Cost](cost) of what the command has read one by one.
+    /// [Cost](cost) of what the command has read one by one, or deleted.
     cost: Cell<usize>,
     granted: Vec<Granted>,
     ended: Vec<LeaseId>,
@@ -215,7 +211,7 @@ impl<'a> WriteBatch<'a> {
         self.cost.set(self.cost.get() + cost);
     }
 
-    /// The [cost] of what the command has read one by one since the last call.
+    /// The [cost] of what the command has read one by one, or deleted, since the last call.
     pub(crate) const fn take_cost(&self) -> usize {
         self.cost.replace(0)
     }
@@ -304,7 +300,9 @@ impl<'a> WriteBatch<'a> {
                 let (revision, mut copies) = (self.revision(), Copies::default());
                 let mut events = Vec::with_capacity(self.space_for(range));
                 for found in self.scan(range) {
-                    events.push(delete_event(found?.into_owned_kv(&mut copies)?, revision));
+                    let victim = found?.into_owned_kv(&mut copies)?;
+                    self.charge(cost(&victim));
+                    events.push(delete_event(victim, revision));
                 }
                 self.add_run(events);
                 self.parts.get_mut().clear(range);
@@ -364,11 +362,17 @@ impl<'a> WriteBatch<'a> {
         self.parts.borrow().pieces(range).into_iter().filter_map(unread).collect()
     }
 
-    fn read_piece(&self, piece: Piece) -> Lane<'_> {
+    /// The keys of a range without the command's own single writes. The scan records what it reads, because ranges can be nested.
+    pub(crate) fn scan_before(&self, range: &KeyRange) -> Merge<'_> {
+        let pieces = self.parts.borrow().pieces(range);
+        Merge::new(vec![Box::new(pieces.into_iter().flat_map(|piece| self.read_piece(piece, true)))])
+    }
+
+    fn read_piece(&self, piece: Piece, records: bool) -> Lane<'_> {
         let open = |part| Merge::open(self.view, part, self.view.revision);
         match piece {
             Piece::Read(keys) => Box::new(keys.candidates().map(Ok)),
-            Piece::Unread(part) if self.records_scans => Box::new(Recorder::new(open(&part), part, &self.parts)),
+            Piece::Unread(part) if records => Box::new(Recorder::new(open(&part), part, &self.parts)),
             Piece::Unread(part) => Box::new(open(&part).map(|found| Ok(found?.into_candidate()))),
         }
     }
@@ -392,7 +396,7 @@ impl Keys for WriteBatch<'_> {
             [Piece::Unread(part)] if !self.records_scans => {
                 lanes.extend(scan::lanes(self.view, part, self.view.revision));
             }
-            _ => lanes.push(Box::new(pieces.into_iter().flat_map(|piece| self.read_piece(piece)))),
+            _ => lanes.push(Box::new(pieces.into_iter().flat_map(|piece| self.read_piece(piece, self.records_scans)))),
         }
         Merge::new(lanes)
     }

@@ -5,6 +5,7 @@
 //! of the range. The rules are etcd's. `auth_change.rs` executes changes, `permission.rs` checks commands.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -89,6 +90,19 @@ impl Auth {
     /// Names of all users, sorted.
     pub fn users(&self) -> impl Iterator<Item = &str> {
         self.users.keys().map(String::as_str)
+    }
+
+    /// Whether a login at this revision is younger than the user and its password.
+    #[must_use]
+    pub fn is_login_current(&self, user: &str, auth_revision: u64) -> bool {
+        self.user(user).is_some_and(|user| user.since <= auth_revision)
+    }
+
+    /// The password hash of a user whose name is near `name`. A check against it takes as long as a login of an existing user.
+    #[must_use]
+    pub fn decoy_password(&self, name: &str) -> Option<&Bytes> {
+        let after = self.users.range::<str, _>((Bound::Included(name), Bound::Unbounded));
+        after.chain(&self.users).find_map(|(_, user)| user.password())
     }
 
     /// The role of that name.

@@ -107,8 +107,8 @@ impl Auth {
                 self.write_store(facts);
                 return None;
             }
-            AuthCommand::GrantToken { user, token, .. } => {
-                return Some(AuthChange::TokenGranted { user, token, index });
+            AuthCommand::GrantToken { user, token, auth_revision } => {
+                return Some(AuthChange::TokenGranted { user, token, index, auth_revision });
             }
             AuthCommand::Disable if !self.enabled => return None,
             AuthCommand::Disable => {

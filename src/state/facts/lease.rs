@@ -14,6 +14,13 @@ use recipes::{InUse, ResourceCounts};
 use crate::format::{self, LeaseRecord};
 use crate::{DataSize, Fault};
 
+/// Maximum [weight](DataSize::weight) of the keys on a lease to which a user other than root attaches keys. The end of the
+/// lease deletes all of them in one revision.
+pub(crate) const LEASE_SIZE_MAX: i64 = if cfg!(test) { 500 } else { 250_000 };
+
+/// Owner of the leases of deleted users. An empty owner would open them to all users.
+const DELETED_USER: &str = "\0deleted";
+
 /// The present state of a lease, without its keys.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LeaseInfo {
@@ -154,6 +161,18 @@ impl LeaseTable {
         self.leases.get(&id).map(|lease| lease.size).unwrap_or_default()
     }
 
+    /// Refuses events that would make a lease heavier than [`LEASE_SIZE_MAX`].
+    pub(crate) fn admit(&self, events: &[Event]) -> Result<(), Rejection> {
+        let mut added = BTreeMap::<LeaseId, i64>::new();
+        for event in events.iter().filter(|event| event.kv.lease.is_some()) {
+            let attached = event.previous.as_ref().filter(|previous| previous.lease == event.kv.lease);
+            let step = DataSize::of(&event.kv) - attached.map(DataSize::of).unwrap_or_default();
+            *added.entry(event.kv.lease).or_default() += step.weight();
+        }
+        let is_too_heavy = |(id, added)| added > 0 && self.size(id).weight() + added > LEASE_SIZE_MAX;
+        if added.into_iter().any(is_too_heavy) { Err(Rejection::RequestTooLarge) } else { Ok(()) }
+    }
+
     /// Whether a key is attached to a lease.
     pub(crate) fn has_key(&self, id: LeaseId, key: &[u8]) -> bool {
         self.leases.get(&id).is_some_and(|lease| lease.keys.contains(key))
@@ -198,6 +217,14 @@ impl LeaseTable {
     /// Saves the remaining life of a lease. Returns false if the lease does not exist.
     pub(crate) fn checkpoint(&mut self, id: LeaseId, remaining: i64) -> bool {
         self.change(id, |lease| lease.remaining = remaining)
+    }
+
+    /// Takes the leases from a deleted user, so that a new user with the same name does not own them.
+    pub(crate) fn disown(&mut self, user: &str) {
+        let own = self.leases.iter().filter(|(_, lease)| *lease.owner == *user);
+        for id in own.map(|(id, _)| *id).collect::<Vec<_>>() {
+            self.change(id, |lease| lease.owner = DELETED_USER.into());
+        }
     }
 
     fn change(&mut self, id: LeaseId, change: impl FnOnce(&mut Lease)) -> bool {

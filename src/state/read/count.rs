@@ -153,15 +153,14 @@ fn sum_blocks(
     Ok(Some((range, keys)))
 }
 
-/// Counts keys by reading them; none if there are more than `keys_max`.
-fn read(view: &ReadView, range: &KeyRange, at: Revision, keys_max: i64) -> Result<Option<i64>, Fault> {
-    let mut count = 0;
+/// Counts keys by reading them; none if their [weight](DataSize::weight) is above `weight_max`.
+fn read(view: &ReadView, range: &KeyRange, at: Revision, weight_max: i64) -> Result<Option<i64>, Fault> {
+    let mut size = DataSize::default();
     for found in Merge::open(view, range, at) {
-        found?;
-        count += 1;
-        if count > keys_max {
+        size = size + DataSize::of(&found?.into_kv()?);
+        if size.weight() > weight_max {
             return Ok(None);
         }
     }
-    Ok(Some(count))
+    Ok(Some(size.keys))
 }

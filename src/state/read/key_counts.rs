@@ -153,6 +153,13 @@ impl KeyCounts {
         self.within(range).map(|blocks| blocks.size).unwrap_or_default()
     }
 
+    /// Amount of data in the blocks that overlap `range`. It includes other keys at both edges.
+    pub(crate) fn size_around(&self, range: &KeyRange) -> DataSize {
+        let first = self.blocks.range::<Bytes, _>(..range.start()).next_back();
+        let rest = self.blocks.range::<Bytes, _>(range.start()..).take_while(|(start, _)| range.contains(start));
+        first.into_iter().chain(rest).map(|(_, size)| *size).sum()
+    }
+
     /// Returns the records that have changed since the last call, by stored key.
     pub(crate) fn take_unflushed(&mut self) -> BTreeMap<Bytes, Option<Bytes>> {
         let starts = std::mem::take(&mut self.unflushed);

@@ -73,7 +73,8 @@ pub(crate) fn ranges_of(view: &ReadView, prefixes: &[Bytes]) -> Vec<KeyRange> {
 /// Whether scanning a range is faster than reading this many of its keys one by one.
 fn is_dense(view: &ReadView, range: &KeyRange, keys: usize) -> bool {
     let steps_max = STEPS_OF_A_READ * keys as i64;
-    steps_max >= BLOCK_KEYS_MAX && view.shared.key_counts.read().size_within(range).keys + BLOCK_KEYS_MAX <= steps_max
+    let live = || view.shared.key_counts.read().size_around(range).weight();
+    steps_max >= BLOCK_KEYS_MAX && live() + view.shared.garbage_within(range) <= steps_max
 }
 
 /// Continues a scan up to a key.

@@ -15,6 +15,10 @@ use crate::{Fault, ReadError};
 /// Number of bytes of a key and its value that count as one more key. A transaction can keep all that it has read in memory: 256 MiB.
 const BYTES_OF_A_KEY: usize = 512;
 
+/// Maximum [cost] of what a command reads before it is refused more: about half a second, during which no other write is
+/// applied.
+pub(crate) const COST_MAX: usize = if cfg!(test) { 1_000 } else { 500_000 };
+
 /// Number of keys that a sorted range with a smaller limit keeps between two sorts.
 const SORT_KEYS: usize = if cfg!(test) { 2 } else { 1024 };
 

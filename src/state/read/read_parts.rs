@@ -13,7 +13,7 @@ use model::{KeyRange, KeyValue};
 
 use crate::Fault;
 use crate::copies::Copies;
-use crate::read::range::after;
+use crate::read::range::{COST_MAX, after, cost};
 use crate::read::scan::Merge;
 use crate::stored::Candidate;
 
@@ -112,19 +112,21 @@ impl Keys {
     }
 }
 
-/// Reads an unread piece, and records its keys when it is dropped.
+/// Reads an unread piece, and records its keys when it is dropped. Of a very large piece, it records only the first keys.
 pub(crate) struct Recorder<'a> {
     piece: KeyRange,
     keys: Merge<'a>,
     parts: &'a RefCell<ReadParts>,
     found: Vec<KeyValue>,
+    /// [Cost](cost) of the keys in `found`.
+    cost: usize,
     copies: Copies,
     is_complete: bool,
 }
 
 impl<'a> Recorder<'a> {
     pub(crate) fn new(keys: Merge<'a>, piece: KeyRange, parts: &'a RefCell<ReadParts>) -> Self {
-        Self { piece, keys, parts, found: Vec::new(), copies: Copies::default(), is_complete: false }
+        Self { piece, keys, parts, found: Vec::new(), cost: 0, copies: Copies::default(), is_complete: false }
     }
 }
 
@@ -132,11 +134,15 @@ impl Iterator for Recorder<'_> {
     type Item = Result<Candidate, Fault>;
 
     fn next(&mut self) -> Option<Self::Item> {
+        if self.cost > COST_MAX {
+            return self.keys.next().map(|found| Ok(found?.into_candidate()));
+        }
         let Some(next) = self.keys.next() else {
             self.is_complete = true;
             return None;
         };
         Some(next.and_then(|found| found.into_owned_kv(&mut self.copies)).map(|kv| {
+            self.cost += cost(&kv);
             self.found.push(kv.clone());
             Candidate::whole(kv)
         }))

@@ -29,6 +29,9 @@ use crate::read::range::{self, KeysAt, ReadBounds};
 use crate::snapshot::export::Export;
 use crate::{DataSize, Fault, ReadError};
 
+/// [Weight](DataSize::weight) of the garbage that a scan passes in a few milliseconds.
+const LITTLE_GARBAGE: i64 = if cfg!(test) { 4 } else { 10_000 };
+
 /// Reads the state of a machine. Cheap to clone.
 #[derive(Clone)]
 pub struct Reader {
@@ -136,6 +139,12 @@ impl Reader {
         self.shared.load().key_counts.read().size_within(range)
     }
 
+    /// Upper bound for the amount of data in a range, without reading it. It can be too high by a thousand keys and several MiB.
+    #[must_use]
+    pub fn size_around(&self, range: &KeyRange) -> DataSize {
+        self.shared.load().key_counts.read().size_around(range)
+    }
+
     /// Amount of data attached to a lease; nothing if the lease does not exist.
     #[must_use]
     pub fn size_on_lease(&self, id: LeaseId) -> DataSize {
@@ -155,7 +164,7 @@ impl Reader {
         assert!(request.is_read_only(), "a transaction that writes goes through the log");
         let shared = self.shared.load();
         let view = ReadView::open(&shared);
-        txn::execute(&mut WriteBatch::new(&view, &shared.leases), request)
+        txn::execute(&mut WriteBatch::new(&view, &shared.leases), request, false)
     }
 
     /// Answers the ranges of a given revision in a transaction that has written: the machine leaves them out. An answer
@@ -401,40 +410,50 @@ impl Reader {
     ///
     /// A fault.
     pub fn compact_storage(&self) -> Result<(), Fault> {
-        let storage = Arc::clone(&self.shared.load().storage);
-        storage.compact()
+        self.shared.load_full().merge(|storage| storage.compact())
     }
 
-    /// Approximate number of deleted keys that scans still have to pass.
+    /// Approximate [weight](DataSize::weight) of the garbage in the store: deleted keys and values that scans still have to pass.
     #[must_use]
-    pub fn deleted_keys(&self) -> u64 {
+    pub fn garbage(&self) -> i64 {
+        self.shared.load().garbage.read().total()
+    }
+
+    /// As [`Self::garbage`], for a range. It includes the wide deletes that no flush has written yet.
+    #[must_use]
+    pub fn garbage_within(&self, range: &KeyRange) -> i64 {
+        self.shared.load().garbage_within(range)
+    }
+
+    /// Whether a scan of `range` as of `revision`, or of the latest one if that is zero, passes little besides the keys that it finds:
+    /// little garbage, and no history in the store. Only then does a limit bound its duration.
+    #[must_use]
+    pub fn skips_little(&self, range: &KeyRange, revision: Revision) -> bool {
         let shared = self.shared.load();
-        let in_memory: usize = shared.layers.load().memtables().map(|memtable| memtable.run_events()).sum();
-        shared.storage.deleted_keys() + in_memory as u64
+        let needs_history = revision > Revision::ZERO && revision < shared.ceiling();
+        !needs_history && shared.garbage_within(range) < LITTLE_GARBAGE
     }
 
-    /// Whether the store is removing deleted keys, and still has more than `keys`.
-    #[must_use]
-    pub fn is_removing_more_than(&self, keys: u64) -> bool {
-        self.shared.load().storage.is_removing_deleted() && self.deleted_keys() > keys
-    }
-
-    /// Removes deleted keys from the store for good if there are very many. Reads and writes continue.
+    /// Removes the garbage from the store. Takes as long as rewriting all live keys; reads and writes continue.
     ///
     /// # Errors
     ///
     /// A fault.
-    pub fn remove_deleted(&self) -> Result<(), Fault> {
-        let storage = Arc::clone(&self.shared.load().storage);
-        storage.remove_deleted()
+    pub fn remove_garbage(&self) -> Result<(), Fault> {
+        self.shared.load_full().merge(|storage| storage.compact_first())
+    }
+
+    /// Bytes in memory that wait for a flush.
+    #[must_use]
+    pub fn unflushed_bytes(&self) -> usize {
+        self.shared.load().layers.load().memtables().map(|memtable| memtable.bytes()).sum()
     }
 
     /// The size of the state.
     #[must_use]
     pub fn size(&self) -> Sizes {
         let shared = self.shared.load();
-        let in_memory: usize = shared.layers.load().memtables().map(|memtable| memtable.bytes()).sum();
-        let total = shared.storage.disk_bytes() + in_memory as u64;
+        let total = shared.storage.disk_bytes() + self.unflushed_bytes() as u64;
         Sizes { total, in_use: shared.live_bytes().min(total) }
     }
 }

@@ -16,7 +16,6 @@
 use std::ops::Bound;
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
@@ -28,11 +27,11 @@ use fjall::{
 };
 use parking_lot::Mutex;
 
+use crate::Fault;
 use crate::storage::fjall_place::Directory;
 use crate::storage::table_compaction::{MERGE_ROOM_BYTES, TableCompactions, deleted_tables};
 use crate::storage::write_back::WriteBack;
 use crate::storage::{Edit, Entries, PARTITION_STARTS, STORED_KEY_BYTES_MAX, Storage, View, is_empty, partition_of};
-use crate::{Fault, format};
 
 /// The keyspaces, one for each partition.
 const KEYSPACES: [&str; PARTITION_STARTS.len()] = ["current", "history", "log"];
@@ -55,15 +54,6 @@ const OPEN_FILES_MAX: usize = 256;
 /// fjall's minimum. The journal is never used.
 const JOURNAL_BYTES: u64 = 64 * 1024 * 1024;
 
-/// Number of deleted keys from which the tables of the first partition are merged: a scan passes them in some tens of milliseconds.
-const DELETED_MAX: u64 = if cfg!(test) { 10 } else { 250_000 };
-
-/// The same in bytes of these keys.
-const DELETED_BYTES_MAX: u64 = 32 * 1024 * 1024;
-
-/// A large partition is merged later: when this part of it was deleted.
-const DELETED_PART: u64 = 10;
-
 /// A store in a directory of its own.
 pub(crate) struct FjallStorage {
     database: Database,
@@ -71,27 +61,9 @@ pub(crate) struct FjallStorage {
     compactions: PartitionCompactions,
     /// Ranges to discard after a merge, by partition.
     put_off: Mutex<[Option<(Bytes, Bytes)>; PARTITION_STARTS.len()]>,
-    deleted: DeletedKeys,
     newest: ArcSwap<FjallView>,
     /// Dropped last, after all fields that use it.
     directory: Arc<Directory>,
-}
-
-/// Deleted keys in the first partition that merges have not removed yet.
-#[derive(Default)]
-struct DeletedKeys {
-    count: AtomicU64,
-    bytes: AtomicU64,
-    is_under_way: AtomicBool,
-}
-
-impl DeletedKeys {
-    /// Follows merges that fjall starts by itself.
-    fn reduce_to(&self, count: u64) {
-        if self.count.fetch_min(count, Ordering::Relaxed) > count && count < DELETED_MAX {
-            self.bytes.store(0, Ordering::Relaxed);
-        }
-    }
 }
 
 type Partitions = [Keyspace; PARTITION_STARTS.len()];
@@ -137,9 +109,7 @@ impl FjallStorage {
         }
         let view = FjallView::new(&database, &partitions, &directory);
         let newest = ArcSwap::from_pointee(view);
-        let deleted = DeletedKeys::default();
-        deleted.count.store(partitions[0].tree.tombstone_count(), Ordering::Relaxed);
-        Ok(Self { database, partitions, compactions, put_off: Mutex::default(), deleted, newest, directory })
+        Ok(Self { database, partitions, compactions, put_off: Mutex::default(), newest, directory })
     }
 }
 
@@ -252,28 +222,12 @@ impl Storage for FjallStorage {
         (0..self.partitions.len()).try_for_each(|number| self.merge(number))
     }
 
-    fn deleted_keys(&self) -> u64 {
-        self.deleted.count.load(Ordering::Relaxed)
+    fn compact_first(&self) -> Result<(), Fault> {
+        self.merge(0)
     }
 
-    /// A scan reads a mark for each deleted key until the tables are merged. fjall merges the oldest tables late.
-    fn remove_deleted(&self) -> Result<(), Fault> {
-        let partition = &self.partitions[0];
-        self.deleted.reduce_to(partition.tree.tombstone_count());
-        let count_max = DELETED_MAX.max(partition.approximate_len() as u64 / DELETED_PART);
-        let bytes_max = DELETED_BYTES_MAX.max(partition.disk_space() / DELETED_PART);
-        let are_many = self.deleted_keys() >= count_max || self.deleted.bytes.load(Ordering::Relaxed) >= bytes_max;
-        if !are_many {
-            return Ok(());
-        }
-        self.deleted.is_under_way.store(true, Ordering::Relaxed);
-        let merged = self.merge(0);
-        self.deleted.is_under_way.store(false, Ordering::Relaxed);
-        merged
-    }
-
-    fn is_removing_deleted(&self) -> bool {
-        self.deleted.is_under_way.load(Ordering::Relaxed)
+    fn tombstones(&self) -> u64 {
+        self.partitions[0].tree.tombstone_count()
     }
 
     fn disk_bytes(&self) -> u64 {
@@ -305,10 +259,6 @@ impl FjallStorage {
 
     /// Merges all tables of a partition, if there is room.
     fn merge(&self, number: usize) -> Result<(), Fault> {
-        if number == 0 {
-            self.deleted.count.store(0, Ordering::Relaxed);
-            self.deleted.bytes.store(0, Ordering::Relaxed);
-        }
         self.release_deleted();
         let (partition, compactions) = (&self.partitions[number], &self.compactions[number]);
         if self.has_room(partition.disk_space() + MERGE_ROOM_BYTES) {
@@ -336,13 +286,7 @@ impl FjallStorage {
             let bytes = key.len() + value.as_ref().map_or(0, Bytes::len);
             match value {
                 Some(value) => ingestion.write(key, value)?,
-                None => {
-                    if format::is_current(&key) {
-                        self.deleted.count.fetch_add(1, Ordering::Relaxed);
-                        self.deleted.bytes.fetch_add(key.len() as u64, Ordering::Relaxed);
-                    }
-                    ingestion.write_tombstone(key)?;
-                }
+                None => ingestion.write_tombstone(key)?,
             }
             write_back.wrote(bytes)?;
         }
@@ -452,17 +396,15 @@ mod tests {
     }
 
     #[test]
-    fn many_deleted_keys_are_removed_for_good() {
+    fn a_merge_removes_deleted_keys() {
         let folder = tempfile::tempdir().unwrap();
         let storage = FjallStorage::create(Directory::new(folder.path().join("store"), true, None)).unwrap();
         let key = |number: u64| Bytes::from([&[0x20][..], &number.to_be_bytes()].concat());
         storage.ingest(&mut (0..50).map(|number| (key(number), Some(Bytes::new())))).unwrap();
-        storage.ingest(&mut (0..DELETED_MAX - 1).map(|number| (key(number), None))).unwrap();
-        storage.remove_deleted().unwrap();
-        assert_eq!(storage.deleted_keys(), DELETED_MAX - 1, "too few");
-        storage.ingest(&mut std::iter::once((key(49), None))).unwrap();
-        storage.remove_deleted().unwrap();
-        assert_eq!((storage.deleted_keys(), storage.partitions[0].tree.tombstone_count()), (0, 0));
-        assert_eq!(storage.view().range(Bound::Unbounded, Bound::Unbounded).count() as u64, 50 - DELETED_MAX);
+        storage.ingest(&mut (0..10).map(|number| (key(number), None))).unwrap();
+        assert_eq!(storage.tombstones(), 10);
+        storage.compact_first().unwrap();
+        assert_eq!(storage.tombstones(), 0);
+        assert_eq!(storage.view().range(Bound::Unbounded, Bound::Unbounded).count(), 40);
     }
 }

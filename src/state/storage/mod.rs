@@ -67,23 +67,18 @@ pub trait Storage: Send + Sync {
         Ok(())
     }
 
-    /// Approximate number of deleted keys that scans still have to pass.
-    fn deleted_keys(&self) -> u64 {
-        0
-    }
-
-    /// Removes deleted keys for good if there are very many. The default does nothing, for storages without them.
+    /// As [`Self::compact`], but only the first partition.
     ///
     /// # Errors
     ///
     /// [`Fault`].
-    fn remove_deleted(&self) -> Result<(), Fault> {
+    fn compact_first(&self) -> Result<(), Fault> {
         Ok(())
     }
 
-    /// Whether deleted keys are being removed.
-    fn is_removing_deleted(&self) -> bool {
-        false
+    /// Number of deleted keys that scans of the first partition still have to pass.
+    fn tombstones(&self) -> u64 {
+        0
     }
 
     /// Bytes on disk.

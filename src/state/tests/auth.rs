@@ -294,6 +294,42 @@ fn a_lease_without_keys_belongs_to_its_owner() {
     allowed(&mut rig, ROOT, revoke(3));
 }
 
+#[test]
+fn a_new_user_does_not_own_the_leases_of_a_deleted_one_with_its_name() {
+    let mut rig = Rig::in_memory();
+    with_users(&mut rig);
+    allowed(&mut rig, "writer", grant(1));
+    for command in
+        [AuthCommand::UserDelete { name: "writer".to_owned() }, add_user("writer"), grant_role("writer", "rw")]
+    {
+        allowed(&mut rig, ROOT, auth(command));
+    }
+    rig.flush();
+    rig.restart();
+    denied(&mut rig, "writer", revoke(1));
+    denied(&mut rig, "writer", put_leased("b", 1));
+    allowed(&mut rig, ROOT, revoke(1));
+}
+
+#[test]
+fn a_login_is_current_until_its_user_gets_another_password() {
+    let mut rig = Rig::in_memory();
+    with_users(&mut rig);
+    let login = rig.reader().auth().revision();
+    allowed(
+        &mut rig,
+        ROOT,
+        auth(AuthCommand::UserChangePassword { name: "writer".to_owned(), password: bytes("new") }),
+    );
+    let users = rig.reader().auth();
+    assert!(!users.is_login_current("writer", login) && users.is_login_current("writer", users.revision()));
+    assert!(users.is_login_current("reader", login) && !users.is_login_current("unknown", login));
+    assert_eq!(
+        ["w", "x"].map(|name| users.decoy_password(name).cloned()),
+        ["new", "hash"].map(|hash| Some(bytes(hash)))
+    );
+}
+
 /// The keys on these leases decide whether a repeated request is executed again.
 #[test]
 fn no_client_attaches_a_key_to_a_lease_of_the_cluster() {

@@ -3,7 +3,10 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use model::{Command, Grant, Identity, LeaseId, Rejection, Revision, Right, RightSet};
+use model::{
+    Command, Compare, CompareResult, Grant, Identity, LeaseId, Op, Operand, PutRequest, RangeRequest, Rejection,
+    Revision, Right, RightSet, TxnRequest,
+};
 use recipes::config::{EditDraft, Write};
 use recipes::sync::{Arrive, Increment};
 use recipes::{
@@ -12,7 +15,7 @@ use recipes::{
 };
 
 use super::auth::{add_user, grant_role};
-use super::rig::{Rig, bytes, delete, grant, lock, put, put_leased, revoke};
+use super::rig::{Rig, bytes, delete, grant, lock, put, put_leased, put_request, read, revoke, span, txn};
 use crate::Outcome;
 
 const LOCK: &str = "/pay/locks/orders/";
@@ -185,5 +188,69 @@ fn whose_a_session_is_is_kept() {
         let mut unowned = Rig::in_memory();
         ok(&mut unowned, &Identity::default(), acquire(new_session(1)));
         assert_ne!(unowned.reader().hash().unwrap(), nobodys, "members that differ in it differ");
+    }
+}
+
+/// A subject with all rights in its namespace can write the stored answers there.
+#[test]
+fn a_forged_answer_gives_no_access_to_the_session_of_another_tenant() {
+    let mut rig = secured();
+    let (victim, forger) =
+        (subject("v", &[Right::Write], "/other/"), subject("f", &[Right::Read, Right::Write], "/pay/"));
+    ok(&mut rig, &victim, grant(7));
+    let claim = |session| {
+        let claim = recipes::Command::Claim(lock(LOCK, new_session(session), Enqueue::TryOnly));
+        let (record, command) = (bytes("/pay/_requests/f/1"), Some(Box::new(claim)));
+        let once = recipes::Idempotent { record, fingerprint: [1; 16], lease: LeaseId::new(90), ttl: 60, command };
+        recipe(&recipes::Command::Idempotent(once))
+    };
+    ok(&mut rig, &forger, claim(0x55));
+    ok(&mut rig, &forger, release(0x55));
+    let answer = rig.reader().get_at(b"/pay/_requests/f/1", Revision::ZERO).unwrap().unwrap();
+    let forged: Vec<u8> = answer.value.iter().map(|byte| if *byte == 0x55 { 7 } else { *byte }).collect();
+    assert_ne!(forged, answer.value);
+    ok(&mut rig, &forger, Command::Put(PutRequest { key: answer.key, value: forged.into(), ..PutRequest::default() }));
+    denied(&mut rig, &forger, claim(0x56));
+    assert!(rig.keys_of(LeaseId::new(7)).is_empty());
+}
+
+/// Members give up claims with all rights, when a client hangs up or loses its rights.
+#[test]
+fn a_forged_claim_reaches_no_key_of_its_session_in_another_namespace() {
+    let mut rig = secured();
+    let (victim, forger) = (subject("v", &[Right::Read, Right::Write], "/"), subject("f", &[Right::Write], "/pay/"));
+    ok(&mut rig, &victim, acquire(new_session(7)));
+    ok(&mut rig, &victim, put_leased("/private/locks/job/7", 7));
+    let record = contender_key(&bytes(LOCK), LeaseId::new(7));
+    let value = bytes(r#"{"keys":["/private/locks/job/7"]}"#);
+    ok(
+        &mut rig,
+        &forger,
+        Command::Put(PutRequest { key: record.clone(), value, ignore_lease: true, ..PutRequest::default() }),
+    );
+    let give_up = GiveUp { record, token: None, extent: GiveUpExtent::Whole };
+    ok(&mut rig, &Identity::cluster(), recipe(&recipes::Command::GiveUp(give_up)));
+    assert_eq!(rig.keys_of(LeaseId::new(7)), ["/pay/_sessions/7", "/private/locks/job/7"]);
+}
+
+/// Members check these limits before they propose a write, but only by an estimate and by the applied state.
+#[test]
+fn the_state_machine_limits_the_writes_of_users_other_than_root() {
+    let mut rig = secured();
+    let (user, root) = (subject("u", &[Right::Read, Right::Write], "/pay/"), Identity::cluster());
+    let keys = ["/pay/1", "/pay/2", "/pay/3", "/pay/4"];
+    for key in keys {
+        ok(&mut rig, &user, put(key, &"v".repeat(300 * 1024)));
+    }
+    ok(&mut rig, &user, grant(1));
+    let attach = |key: &str| Op::Put(PutRequest { ignore_value: true, lease: LeaseId::new(1), ..put_request(key, "") });
+    ok(&mut rig, &user, Command::Txn(txn(vec![attach(keys[0])])));
+    let names = Op::Range(RangeRequest { keys_only: true, limit: 3, ..read("/pay/", "/pay0") });
+    let all = Compare { range: span("/pay/", "/pay0"), result: CompareResult::Greater, operand: Operand::Version(0) };
+    let other = Op::Put(put_request("/pay/x", ""));
+    let compared = TxnRequest { compares: vec![all], ..txn(vec![other.clone()]) };
+    for request in [txn(vec![attach(keys[1])]), txn(vec![names, other]), compared] {
+        assert_eq!(rig.reply_to(user.clone(), Command::Txn(request.clone())).result, Err(Rejection::RequestTooLarge));
+        ok(&mut rig, &root, Command::Txn(request));
     }
 }

@@ -6,6 +6,7 @@ mod chunks;
 mod crashes;
 mod facts;
 mod full_disk;
+mod garbage;
 mod grants;
 mod installs;
 mod key_counts;

@@ -5,8 +5,9 @@ use model::{Command, EventKind, KeyValue, LeaseChange, LeaseId, Rejection};
 use recipes::sync::{Candidate, Nominate};
 use recipes::{Claim, ClaimOutcome, ClaimStatus, Enqueue, OpenSession, Place, Session, SessionRecord};
 
-use super::rig::{Rig, delete, grant, lock, put_leased, revoke};
+use super::rig::{Rig, delete, grant, lock, put, put_leased, revoke};
 use crate::Outcome;
+use crate::apply::queues::LINE_WEIGHT_MAX;
 
 const DELAYED: &str = r#"{"lock_delay":{"seconds":15,"locks":"/a/locks/"}}"#;
 
@@ -182,4 +183,39 @@ fn a_lease_that_is_in_use_takes_no_locks() {
     assert_eq!((rig.reader().revision(), rig.reader().leases().len()), (revision, 2));
     rig.ok(expire(1, 10));
     assert_eq!(key(&rig, "/a/locks/x/1").unwrap().lease, id(10));
+}
+
+/// Writes keys into the line of a lock, as any client of etcd can.
+fn crowd(rig: &mut Rig, lock: &str, keys: i64) {
+    rig.apply((0..keys).map(|number| put(&format!("/a/locks/{lock}/other/{number}"), "")));
+}
+
+#[test]
+fn a_line_with_too_many_keys_is_refused_whether_or_not_it_is_in_memory() {
+    for is_in_memory in [true, false] {
+        let mut rig = Rig::in_memory();
+        rig.apply([open(1, "{}"), open(2, "{}"), open(3, "{}"), claim(1, &["x"])]);
+        crowd(&mut rig, "x", LINE_WEIGHT_MAX - 1);
+        claimed(rig.ok(claim(2, &["x"])));
+        if !is_in_memory {
+            rig.flush();
+            rig.restart();
+        }
+        assert_eq!(rig.refused(claim(3, &["x"])), Rejection::RequestTooLarge);
+        rig.ok(revoke(2));
+        claimed(rig.ok(claim(3, &["x"])));
+    }
+}
+
+#[test]
+fn claims_in_lines_that_are_too_long_to_read_stay_for_the_lock_delay() {
+    let mut rig = Rig::in_memory();
+    rig.apply([open(1, DELAYED), open(2, DELAYED)]);
+    for lock in ["x", "y"] {
+        rig.apply([claim(1, &[lock]), claim(2, &[lock])]);
+        crowd(&mut rig, lock, LINE_WEIGHT_MAX / 2);
+    }
+    rig.ok(expire(2, 99));
+    assert_eq!(key(&rig, "/a/locks/x/2"), None, "it waited");
+    assert_eq!(key(&rig, "/a/locks/y/2").unwrap().lease, id(99));
 }

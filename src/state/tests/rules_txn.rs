@@ -363,3 +363,26 @@ fn a_transaction_reads_single_large_values_only_so_often() {
     assert_eq!(rig.refused(written(put)), Rejection::RequestTooLarge);
     assert_eq!(rig.refused(written(|key| Op::Delete(delete_request(key, "")))), Rejection::RequestTooLarge);
 }
+
+#[test]
+fn large_values_count_in_wide_deletes_and_are_not_all_recorded() {
+    let mut rig = Rig::in_memory();
+    for key in ["a1", "b1", "c1"] {
+        rig.put(key, &"x".repeat(600_000));
+    }
+    rig.flush();
+    let deletes = ["a", "b"].map(|start| Op::Delete(delete_request(start, &format!("{start}2"))));
+    assert_eq!(rig.refused(Command::Txn(txn(deletes.into()))), Rejection::RequestTooLarge);
+    let view = ReadView::at(&rig.machine.as_ref().unwrap().shared(), rig.reader().revision());
+    let batch = WriteBatch::new(&view, &view.shared.leases);
+    assert_eq!(batch.scan_before(&span("a", "d")).count(), 3);
+    assert_eq!(batch.unread(&span("a", "d")), [span("a1\0", "d")]);
+}
+
+#[test]
+fn a_bounded_count_gives_up_at_large_values() {
+    let mut rig = Rig::in_memory();
+    rig.put("a1", &"x".repeat(100_000));
+    let count = RangeRequest { count_only: true, ..read("a", "b") };
+    assert_eq!(rig.reader().range_within(&count, 10).unwrap(), None);
+}

@@ -159,6 +159,7 @@ pub(crate) async fn evaluate_all(
     Json(request): Json<EvaluationRequest>,
 ) -> Result<Response, Problem> {
     let (revision, effective) = configuration(&rest, &caller, set.clone(), &request).await?;
+    effective.check_memory()?;
     let answer = || {
         let mut context = Context::new(request.context, rest.handle.wall_clock_ms() / 1000);
         let flags = effective.items().into_iter().filter(|(_, (_, item))| is_flag(item));

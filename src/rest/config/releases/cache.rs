@@ -33,10 +33,14 @@ impl Releases {
 
     pub(crate) fn keep(&self, key: Bytes, made_at: Revision, size: usize, release: Arc<Content>) {
         let mut cached = self.inner.lock();
-        if cached.known.insert(key.clone(), (made_at, release)).is_none() {
-            cached.order.push_back((key, size));
-            cached.bytes += size;
+        if cached.known.insert(key.clone(), (made_at, release)).is_some()
+            && let Some(at) = cached.order.iter().rposition(|(known, _)| *known == key)
+            && let Some((_, replaced)) = cached.order.remove(at)
+        {
+            cached.bytes -= replaced;
         }
+        cached.order.push_back((key, size));
+        cached.bytes += size;
         while cached.bytes > CACHED_BYTES_MAX
             && let Some((oldest, size)) = cached.order.pop_front()
         {
@@ -49,6 +53,16 @@ impl Releases {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_replaced_release_counts_with_its_new_size() {
+        let releases = Releases::default();
+        for size in [1, 1000] {
+            releases.keep(Bytes::from_static(b"a"), Revision::new(1), size, Arc::default());
+        }
+        let cached = releases.inner.lock();
+        assert_eq!((cached.bytes, cached.order.len()), (1000, 1));
+    }
 
     #[test]
     fn the_cache_is_bounded() {

@@ -1,6 +1,7 @@
 //! Metadata of a release, as a record in the store.
 
 use bytes::Bytes;
+use recipes::RecordBound;
 use serde::{Deserialize, Serialize};
 
 use crate::request::timestamp::Timestamp;
@@ -26,7 +27,7 @@ pub(crate) struct ReleaseMetadata {
 impl ReleaseMetadata {
     /// Parses a stored record. An invalid one, which another program wrote, counts as empty.
     pub(crate) fn read(value: &[u8]) -> Self {
-        serde_json::from_slice(value).unwrap_or_default()
+        RecordBound::SMALL.read(value).unwrap_or_default()
     }
 
     /// Time of publication, if known.

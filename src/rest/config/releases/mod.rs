@@ -29,7 +29,7 @@ use crate::middleware::envelope::REVISION;
 use crate::problem::Problem;
 use crate::rendering::bytes_of;
 use crate::request::caller::Caller;
-use crate::request::page::{Page, PageParams, PageToken};
+use crate::request::page::{Page, PageParams, PageSize, PageToken};
 use crate::request::query::Query;
 use crate::request::reply::reply;
 use crate::request::timestamp::Timestamp;
@@ -164,11 +164,19 @@ pub(crate) async fn list(
     let start = end.saturating_sub(page.limit.unsigned_abs()).max(1);
     let key = |version| about_key(&set.prefix(), version);
     let found = read(&rest, &caller, &page, KeyRange::Span { start: key(start), end: key(end) }, revision).await?;
-    let place = PageToken { revision, prefix: folder, after: start.to_string().into() };
-    let next_page_token = (start > 1).then(|| place.encode());
     let answer = || {
         let mut labels = names_by_version(&labels.kvs);
-        let items = found.kvs.iter().rev().filter_map(|kv| listed(kv, &mut labels)).collect();
+        let (mut items, mut size, mut oldest) = (Vec::new(), PageSize::default(), start);
+        for release in found.kvs.iter().rev().filter_map(|kv| listed(kv, &mut labels)) {
+            let version = release.about.version;
+            items.push(size.count(release));
+            if size.is_full() {
+                oldest = version.clamp(start, end.max(start + 1) - 1);
+                break;
+            }
+        }
+        let place = PageToken { revision, prefix: folder, after: oldest.to_string().into() };
+        let next_page_token = (oldest > 1).then(|| place.encode());
         reply(StatusCode::OK, revision, [], &Listing { items, next_page_token, revision: revision.get() })
     };
     Ok(rest.rendering.run(&set.namespace, bytes_of(labels.kvs.iter().chain(&found.kvs)), answer).await)

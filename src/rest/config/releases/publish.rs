@@ -21,7 +21,7 @@ use crate::config::clients;
 use crate::config::draft::{Draft, read_together, too_large};
 use crate::config::draft_items::draft_changed;
 use crate::config::edits::{ATTEMPTS_MAX, writes_of};
-use crate::config::item::{plain, size};
+use crate::config::item::{check_memory, plain, size};
 use crate::config::releases::diff::{JsonPatch, diff};
 use crate::config::releases::metadata::ReleaseMetadata;
 use crate::config::releases::read::{about, base_at, find_release, release_at};
@@ -356,11 +356,12 @@ async fn released(
     Ok(rest.rendering.run(&set.namespace, size(&base.items) + size(&release.items), answer).await)
 }
 
-/// Checks the number of items, and the items against the schema. Secrets are checked in the clear.
+/// Checks the number and the size of the items, and the items against the schema. Secrets are checked in the clear.
 async fn check(rest: &Rest, set: &ConfigSet, content: &Content) -> Result<(), Problem> {
     if content.items.len() > ITEMS_MAX {
         return Err(too_large(set));
     }
+    check_memory(&content.items)?;
     let Some(text) = content.schema.clone() else { return Ok(()) };
     let value = |(key, item): (&String, &Item)| Ok((key.clone(), plain(&rest.vault.open(set, key, item)?)));
     let instance = || content.items.iter().map(value).collect::<Result<Map<String, Value>, Problem>>();

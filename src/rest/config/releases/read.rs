@@ -6,7 +6,7 @@ use std::sync::Arc;
 use model::{Identity, KeyRange, RangeRequest};
 use recipes::config::{Content, Item, about_key, release_key};
 
-use crate::config::item::size;
+use crate::config::item::{check_memory, size};
 use crate::config::layers::Selection;
 use crate::config::releases::metadata::ReleaseMetadata;
 use crate::config::set::ConfigSet;
@@ -114,6 +114,11 @@ impl Effective {
     /// Size of the releases in bytes.
     pub(crate) fn size(&self) -> usize {
         self.releases.iter().flatten().map(|release| size(&release.items)).sum()
+    }
+
+    /// Refuses layers that together need too much memory in an answer.
+    pub(crate) fn check_memory(&self) -> Result<(), Problem> {
+        check_memory(self.releases.iter().flatten().flat_map(|release| &release.items))
     }
 
     /// Whether a layer has a release.

@@ -17,16 +17,17 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use model::{KeyRange, Revision, Right};
 use recipes::config::{Content, EditDraft, Item};
+use recipes::json_memory;
 use recipes::names::Namespace;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
-use tokio::task::coop::consume_budget;
+use tokio::task::yield_now;
 use utoipa::ToSchema;
 
 use crate::config::draft::Draft;
 use crate::config::draft_items::edit_draft;
 use crate::config::edits::EditedDraft;
-use crate::config::item::{Items, check_content_type, is_plain, of_plain, plain, size};
+use crate::config::item::{Items, check_content_type, is_plain, memory, of_plain, plain, size};
 use crate::config::releases::diff::{JsonPatch, diff};
 use crate::config::schema;
 use crate::config::secret::is_sealed;
@@ -71,8 +72,21 @@ pub(crate) struct TransferredSet {
     pub(crate) schema: Option<Value>,
 }
 
-/// Maximum size of the items in an export, which is made in memory.
+/// Maximum size of the items and schemas in an export, and of the changes in the answer to an import.
 pub(crate) const EXPORT_BYTES_MAX: usize = 32 * 1024 * 1024;
+
+/// Memory in bytes that the same may need when their JSON is parsed.
+const EXPORT_MEMORY_MAX: usize = 256 * 1024 * 1024;
+
+/// Memory of a set in an export in bytes, without its items.
+const SET_BYTES: usize = 1024;
+
+/// The size of an answer so far. The whole answer is made in memory.
+#[derive(Debug, Default)]
+struct AnswerSize {
+    bytes: usize,
+    memory: usize,
+}
 
 /// An item in an export.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
@@ -119,6 +133,35 @@ pub(crate) struct ImportedSet {
 enum Mode {
     Merge,
     Replace,
+}
+
+impl AnswerSize {
+    fn add_items<'i>(&mut self, items: impl IntoIterator<Item = (&'i String, &'i Item)>) {
+        for (key, item) in items {
+            self.bytes += key.len() + item.value.len();
+            self.memory += memory(key, item);
+        }
+    }
+
+    /// Adds a whole set. Returns the bytes of this set.
+    fn add_set(&mut self, content: &Content) -> usize {
+        let (before, schema) = (self.bytes, content.schema.as_deref().unwrap_or_default());
+        self.add_items(&content.items);
+        self.bytes += schema.len();
+        self.memory += SET_BYTES + json_memory(schema.as_bytes());
+        self.bytes - before
+    }
+
+    /// Adds the old and the new values of the items that differ.
+    fn add_changes(&mut self, before: &Items, after: &Items) {
+        for (one, other) in [(before, after), (after, before)] {
+            self.add_items(one.iter().filter(|(key, item)| other.get(*key) != Some(*item)));
+        }
+    }
+
+    const fn is_too_large(&self) -> bool {
+        self.bytes > EXPORT_BYTES_MAX || self.memory > EXPORT_MEMORY_MAX
+    }
 }
 
 impl From<&Item> for TransferredItem {
@@ -213,7 +256,7 @@ pub(crate) async fn export(
         folder = format!("{folder}{app}/");
     }
     let mut range = KeyRange::prefix(folder.into());
-    let (mut transfer, mut bytes) = (Transfer::default(), 0);
+    let (mut transfer, mut total) = (Transfer::default(), AnswerSize::default());
     let revision = loop {
         let next = next_set(&rest, &caller, &namespace, &range, Revision::ZERO).await;
         let (revision, next) = next.map_err(Problem::of_read)?;
@@ -221,16 +264,17 @@ pub(crate) async fn export(
         range = range.rest_from(after);
         if let Some(set) = set.filter(|set| env.as_ref().is_none_or(|env| *env == set.env)) {
             let Draft { content, .. } = Draft::read(&rest, &caller, &set).await?;
-            let set_bytes = size(&content.items);
-            bytes += set_bytes;
-            if bytes > EXPORT_BYTES_MAX {
-                let detail = "an export has at most 32 MiB; export the applications one by one, with the parameter app";
+            let set_bytes = total.add_set(&content);
+            if total.is_too_large() {
+                let detail = "an export has at most 32 MiB, and 256 MiB when its JSON is parsed; export the applications one by \
+                    one, with the parameter app";
                 return Err(Problem::new(Kind::ConfigTooLarge, detail));
             }
             let convert = || TransferredSet::of(set, &content);
             transfer.sets.push(rest.rendering.run(&namespace, set_bytes, convert).await?);
         }
-        consume_budget().await;
+        // One set can take many milliseconds.
+        yield_now().await;
     };
     let (format, now_ms) = (Format::accepted(&headers), rest.handle.wall_clock_ms());
     rest.jobs.run(&namespace, move || format.answer(transfer, revision, now_ms)).await?
@@ -258,7 +302,8 @@ pub(crate) async fn export(
     ), description = "The result of an export, or a part of it"),
     responses(
         (status = 200, description = "The changes, or with `dry_run` those that an import would make", body = Imported),
-        (status = 409, description = "`secret-unreadable`: a secret was encrypted with another key, or for another item"),
+        (status = 409, description = "`secret-unreadable`: a secret was encrypted with another key, or for another item; or \
+            `config-too-large`: the changes are too large for one answer, and the import has stopped before the set in `detail`"),
         (status = 422, description = "`schema-violation`: a schema is invalid"),
     )
 )]
@@ -286,13 +331,15 @@ pub(crate) async fn import(
         let own = KeyRange::prefix(set.set.prefix());
         rest.handle.auth().permit_some(&caller, right, &own).map_err(Problem::of_read)?;
         checked.push(set);
+        yield_now().await;
     }
-    let mut sets = Vec::with_capacity(checked.len());
+    let (mut sets, mut total) = (Vec::with_capacity(checked.len()), AnswerSize::default());
     for (at, set) in checked.into_iter().enumerate() {
-        sets.push(set.import(&rest.for_part(at), &caller, mode, is_dry).await?);
+        sets.push(set.import(&rest.for_part(at), &caller, mode, is_dry, &mut total).await?);
+        yield_now().await;
     }
-    let imported = Imported { dry_run: is_dry, sets };
-    Ok(reply(StatusCode::OK, rest.handle.revision(), [], &imported))
+    let answer = || reply(StatusCode::OK, rest.handle.revision(), [], &Imported { dry_run: is_dry, sets });
+    Ok(rest.rendering.run(&namespace, total.bytes, answer).await)
 }
 
 /// A set of an import, checked.
@@ -317,7 +364,14 @@ impl CheckedSet {
         Ok(Self { set, content: Content { items, schema } })
     }
 
-    async fn import(self, rest: &Rest, caller: &Caller, mode: Mode, is_dry: bool) -> Result<ImportedSet, Problem> {
+    async fn import(
+        self,
+        rest: &Rest,
+        caller: &Caller,
+        mode: Mode,
+        is_dry: bool,
+        total: &mut AnswerSize,
+    ) -> Result<ImportedSet, Problem> {
         let Self { set, mut content } = self;
         if !is_dry && rest.handle.answered_before(caller.identity()).await.map_err(Problem::of_write)?.is_some() {
             // An earlier request with the same idempotency key has imported this set. Edits since then remain.
@@ -341,6 +395,15 @@ impl CheckedSet {
                 merged.items.extend(content.items);
                 merged.schema = content.schema.or(merged.schema);
                 content = merged;
+            }
+            total.add_changes(&present.items, &content.items);
+            if total.is_too_large() {
+                let detail = format!(
+                    "the import stopped before {}/{}, because its changes are too large for one answer; import the remaining \
+                     sets in parts",
+                    set.app, set.env
+                );
+                return Err(Problem::new(Kind::ConfigTooLarge, detail));
             }
             let changes = diff(&present.items, &content.items);
             Ok::<_, Problem>((changes, present.writes_to(&content, &rest.written_by(caller))))

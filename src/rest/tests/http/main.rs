@@ -13,6 +13,7 @@ mod config_time;
 mod config_transfer;
 mod config_watch;
 mod elections;
+mod forged_records;
 mod groups;
 mod held_claims;
 mod idempotency;

@@ -104,8 +104,9 @@ async fn a_record_that_no_claim_would_write_ends_no_member() {
     let lease = LeaseId::new(i64::from_str_radix(&session, 16).unwrap());
     let put = PutRequest { key: record.into(), value: value.into(), lease, ..PutRequest::default() };
     handle.put(Identity::default(), put).await.unwrap();
-    let refused = patch(client, &claim, r#"{"mode":"exclusive"}"#).await;
-    assert!((400..500).contains(&refused.status), "{refused:?}");
+    // The upgrade does not delete the key that the record names.
+    patch(client, &claim, r#"{"mode":"exclusive"}"#).await.expect(200);
+    assert_eq!(client.get(&claim).await.expect(200)["state"], "held");
     client.put("/v1/kv/other", "goes on").await.expect(201);
     member.stop().await;
 }

@@ -1,0 +1,75 @@
+//! Bounds for JSON in the store.
+//!
+//! A client may write any value to the key of a record, and parsed JSON can need a hundred times the memory of its
+//! text. So each kind of record has a bound, which the records of Quorate never exceed. A larger record is unreadable.
+
+use serde::de::DeserializeOwned;
+
+/// Memory of a parsed value in bytes, with its name or with the spare room of its array.
+const VALUE_BYTES: usize = 64;
+
+/// Additional memory of a parsed object in bytes: one node of a B-tree.
+const OBJECT_BYTES: usize = 576;
+
+/// The largest size of a kind of record.
+#[derive(Clone, Copy, Debug)]
+pub struct RecordBound {
+    /// Length of the text in bytes.
+    pub bytes: usize,
+    /// Number of members of all objects and arrays.
+    pub values: usize,
+}
+
+impl RecordBound {
+    /// The bound of a record with a few numbers and short texts.
+    pub const SMALL: Self = Self { bytes: 64 * 1024, values: 64 };
+
+    /// Parses a record; `None` if it is invalid or exceeds the bound.
+    #[must_use]
+    pub fn read<T: DeserializeOwned>(self, text: &[u8]) -> Option<T> {
+        // Each value needs a byte, so a short text needs no count.
+        let fits = text.len() <= self.bytes && (text.len() <= self.values || count(text).0 <= self.values);
+        if fits { serde_json::from_slice(text).ok() } else { None }
+    }
+}
+
+/// Estimates the memory in bytes that a JSON text needs when it is parsed. This is much faster than parsing.
+#[must_use]
+pub fn json_memory(text: &[u8]) -> usize {
+    let (values, objects) = count(text);
+    text.len() + values * VALUE_BYTES + objects * OBJECT_BYTES
+}
+
+/// Counts the values and the objects in a JSON text. An empty object or array counts as if it had one member.
+fn count(text: &[u8]) -> (usize, usize) {
+    let (mut values, mut objects, mut is_in_string) = (0, 0, false);
+    let mut bytes = text.iter();
+    while let Some(byte) = bytes.next() {
+        match byte {
+            b'"' => is_in_string = !is_in_string,
+            b'\\' => _ = bytes.next(),
+            _ if is_in_string => {}
+            b',' | b'[' => values += 1,
+            b'{' => (values, objects) = (values + 1, objects + 1),
+            _ => {}
+        }
+    }
+    (values, objects)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn punctuation_in_strings_does_not_count() {
+        assert_eq!(count(br#"{"a,{":[1,"\",[\\",{"":0}]}"#), (5, 2));
+    }
+
+    #[test]
+    fn a_record_beyond_its_bound_is_unreadable() {
+        let read = |text: &str| RecordBound { bytes: 8, values: 2 }.read::<Vec<u32>>(text.as_bytes());
+        assert_eq!(read("[1,2345]"), Some(vec![1, 2345]));
+        assert_eq!((read("[1,23456]"), read("[1,2,3]")), (None, None));
+    }
+}

@@ -1,0 +1,67 @@
+//! Garbage of the store: deleted keys, and large values that smaller ones have replaced. A scan reads all garbage in its range, until
+//! a merge of the tables removes it.
+//!
+//! Flushes record where they leave garbage. So a member can keep scans of such a range away from other requests, and merge the tables in
+//! time. The record is an estimate: it affects no response, and members may differ in it.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use model::KeyRange;
+
+/// [Weight](crate::DataSize::weight) of neighbouring garbage that is recorded under one key.
+const SAMPLE_WEIGHT: i64 = if cfg!(test) { 2 } else { 256 };
+
+/// The [weight](crate::DataSize::weight) of garbage, by its place.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Garbage {
+    /// Weights by the last key of some neighbours.
+    samples: BTreeMap<Bytes, i64>,
+    /// The sum of the samples, and of garbage without a known place.
+    total: i64,
+}
+
+impl Garbage {
+    /// Garbage without a known place.
+    pub(crate) const fn anywhere(total: i64) -> Self {
+        Self { samples: BTreeMap::new(), total }
+    }
+
+    /// Samples the garbage of one flush: weights by ascending key.
+    pub(crate) fn of<'k>(weights: impl Iterator<Item = (&'k Bytes, i64)>) -> Self {
+        let (mut garbage, mut open) = (Self::default(), 0);
+        for (key, weight) in weights {
+            garbage.total += weight;
+            open += weight;
+            if open >= SAMPLE_WEIGHT {
+                garbage.samples.insert(Bytes::copy_from_slice(key), std::mem::take(&mut open));
+            }
+        }
+        garbage
+    }
+
+    pub(crate) const fn total(&self) -> i64 {
+        self.total
+    }
+
+    pub(crate) fn within(&self, range: &KeyRange) -> i64 {
+        let samples = self.samples.range::<Bytes, _>(range.start()..);
+        samples.take_while(|(key, _)| range.contains(key)).map(|(_, weight)| weight).sum()
+    }
+
+    pub(crate) fn add(&mut self, more: Self) {
+        self.total += more.total;
+        for (key, weight) in more.samples {
+            *self.samples.entry(key).or_default() += weight;
+        }
+    }
+
+    /// Subtracts an earlier copy of this record.
+    pub(crate) fn subtract(&mut self, removed: &Self) {
+        self.total = (self.total - removed.total).max(0);
+        self.samples.retain(|key, weight| {
+            *weight -= removed.samples.get(key).copied().unwrap_or_default();
+            *weight > 0
+        });
+    }
+}

@@ -1,0 +1,57 @@
+//! The record of garbage: where deletes and smaller values leave it, and when it is gone.
+
+use model::{Command, PutRequest, Revision};
+
+use super::rig::{Rig, delete, put, put_request, span};
+
+fn fill(rig: &mut Rig, prefix: &str) {
+    rig.apply((0..10).map(|number| put(&format!("{prefix}{number}"), "v")));
+}
+
+#[test]
+fn deleted_keys_are_garbage_of_their_range_until_a_merge() {
+    for mut rig in Rig::both() {
+        fill(&mut rig, "a");
+        fill(&mut rig, "b");
+        rig.flush();
+        let (reader, deleted, other) = (rig.reader(), span("a", "b"), span("b", "c"));
+        rig.ok(delete("a", "b"));
+        assert_eq!((reader.garbage_within(&deleted), reader.garbage()), (10, 0), "in memory");
+        rig.flush();
+        assert_eq!((reader.garbage_within(&deleted), reader.garbage()), (10, 10), "in the store");
+        assert!(!reader.skips_little(&deleted, Revision::ZERO) && reader.skips_little(&other, Revision::ZERO));
+        reader.remove_garbage().unwrap();
+        assert_eq!((reader.garbage_within(&deleted), reader.garbage(), rig.storage().tombstones()), (0, 0, 0));
+    }
+}
+
+#[test]
+fn a_smaller_value_leaves_garbage_and_a_key_that_never_reached_the_store_leaves_none() {
+    let mut rig = Rig::in_memory();
+    let large = |key| Command::Put(PutRequest { value: vec![0; 8192].into(), ..put_request(key, "") });
+    rig.apply([large("shrinks"), large("stays")]);
+    rig.flush();
+    rig.apply([put("shrinks", "v"), large("stays"), large("passes"), delete("passes", "")]);
+    rig.flush();
+    assert_eq!((rig.reader().garbage(), rig.reader().garbage_within(&span("sh", "si"))), (8, 8));
+}
+
+#[test]
+fn a_restart_finds_the_deleted_keys() {
+    let mut rig = Rig::on_disk();
+    fill(&mut rig, "a");
+    rig.flush();
+    rig.ok(delete("a", "b"));
+    rig.flush();
+    rig.restart();
+    assert!(rig.reader().garbage() >= 10);
+}
+
+#[test]
+fn a_scan_of_the_history_in_the_store_skips_much() {
+    let mut rig = Rig::in_memory();
+    let (old, new) = (rig.put("a", "1"), rig.put("a", "2"));
+    assert!(rig.reader().skips_little(&span("a", "b"), old));
+    rig.flush();
+    assert!(!rig.reader().skips_little(&span("a", "b"), old) && rig.reader().skips_little(&span("a", "b"), new));
+}
