@@ -1,5 +1,6 @@
 //! Content of a log entry: a command, its proposer, and all values that the state machine must not choose itself.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -122,6 +123,12 @@ impl Identity {
     #[must_use]
     pub const fn of_subject(name: String, grant: Arc<Grant>) -> Self {
         Self { user: name, auth_revision: 0, grant: Some(grant) }
+    }
+
+    /// Its name as the owner of leases and stored answers. A subject has a mark, because a user can have the same name.
+    #[must_use]
+    pub fn owner(&self) -> Cow<'_, str> {
+        if self.grant.is_some() { format!("\0{}", self.user).into() } else { Cow::Borrowed(&self.user) }
     }
 
     /// Whether it is the cluster itself.

@@ -101,7 +101,7 @@ pub(crate) fn has_few_keys(reader: &Reader, range: &KeyRange) -> bool {
 }
 
 fn is_too_large(data: DataSize, is_root: impl Fn() -> bool) -> bool {
-    data.kib > KIB_MAX || (data.weight() > SIZE_MAX && !is_root())
+    data.kib > KIB_MAX || ((data.weight() > SIZE_MAX || data.kib > DataSize::USER_KIB_MAX) && !is_root())
 }
 
 /// Approximate amount of data that a command reads or deletes in ranges.

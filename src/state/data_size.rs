@@ -15,6 +15,9 @@ pub struct DataSize {
 }
 
 impl DataSize {
+    /// Maximum [`Self::kib`] of one write, and of one lease, for users other than root. Members write such data up to three times.
+    pub const USER_KIB_MAX: i64 = 100_000;
+
     /// Duration of the work with this data: one for each key, and one for each KiB of large values.
     #[must_use]
     pub const fn weight(self) -> i64 {

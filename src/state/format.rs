@@ -11,6 +11,7 @@
 //! 13 name                                  tenant, see tenants.rs                                a namespace with a quota
 //! 14 start                                 keys:u64 kib:u64                                      a block of keys from start on, see key_counts.rs
 //! 20 key                                   version                                               newest version, if live
+//! 21                                                                                             reserved, see storage/large_values.rs
 //! ---------------------------------------------------------------------------------------------- second partition
 //! 28                                       cursor = floor:u64 revision:u64 sub:u32               if anything was cleaned up
 //! 30 escaped(key) 00 00 successor:u64      version                                               lived in [its mod revision, successor)
@@ -19,7 +20,7 @@
 //!
 //! head      = level:u32 applied:u8 (0 or 1) term:u64 index:u64 revision:u64 compact_revision:u64 live_bytes:u64
 //! key       = the key with which the lease ends, or nothing
-//! owner     = the subject of an access token, UTF-8; nothing for leases granted without one
+//! owner     = a user, or 00 and the subject of an access token, UTF-8; nothing for leases granted without one
 //! version   = mod_revision:v (mod_revision - create_revision):v version:v lease:v value
 //! event     = 00 key                                                                             a delete
 //!           | 01 key_length:v key version                                                        a put

@@ -1,5 +1,5 @@
-//! Garbage of the store: deleted keys, and large values that smaller ones have replaced. A scan reads all garbage in its range, until
-//! a merge of the tables removes it.
+//! Garbage of the store: deleted keys, and large values that smaller ones have replaced. It slows down scans of its range, or
+//! takes space, until a merge of the tables removes it.
 //!
 //! Flushes record where they leave garbage. So a member can keep scans of such a range away from other requests, and merge the tables in
 //! time. The record is an estimate: it affects no response, and members may differ in it.

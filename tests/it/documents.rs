@@ -184,7 +184,7 @@ const BOUNDS: &[(&str, &str, &[&str])] = &[
     ("data attached to a lease | 250,000 keys", "src/node/request_size.rs", &["is_too_large(data_on_leases("]),
     (
         "data attached to a lease | 250,000 keys",
-        "src/state/apply/recipe_ledger.rs",
+        "src/state/facts/lease.rs",
         &["LEASE_SIZE_MAX: i64 = if cfg!(test) { 500 } else { 250_000 };"],
     ),
     (
@@ -304,6 +304,16 @@ const BOUNDS: &[(&str, &str, &[&str])] = &[
         "messages and loans in a work queue from which consumers take | 500,000, and 256 MiB",
         "src/node/coordination/queues.rs",
         &["keys: 500_000, kib: 256 * 1024"],
+    ),
+    (
+        "both together in a transaction that writes, if its user is not root | 400,000",
+        "src/state/apply/txn.rs",
+        &["LIMITED_COST_MAX: usize = COST_MAX - COST_MAX / 5;"],
+    ),
+    (
+        "data attached to a lease | 250,000 keys and 100,000 KiB",
+        "src/state/data_size.rs",
+        &["USER_KIB_MAX: i64 = 100_000;"],
     ),
     ("logins that wait", "src/node/auth/passwords.rs", &["WAITING_MAX: usize = 500;"]),
     ("claims that wait for a lock | 100,000", "src/rest/claims/request.rs", &["WAITING_MAX: u32 = 100_000;"]),

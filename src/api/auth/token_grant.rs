@@ -90,7 +90,7 @@ fn add(parts: &mut Vec<(RightSet, Bytes)>, scopes: &[String], place: &Place, nam
         parts.push((EVERY_RIGHT, namespace.keys()));
         return;
     }
-    let mut all = RightSet::default();
+    let (mut all, mut is_admin) = (RightSet::default(), false);
     for scope_kind in ScopeKind::ALL {
         if place.kinds.as_ref().is_some_and(|kinds| !kinds.iter().any(|kind| kind == scope_kind.name())) {
             continue;
@@ -103,19 +103,20 @@ fn add(parts: &mut Vec<(RightSet, Bytes)>, scopes: &[String], place: &Place, nam
         if rights != RightSet::default() {
             parts.extend(scope_kind.keys(namespace, name).into_iter().map(|keys| (rights, keys)));
             all = all.and(rights);
+            is_admin |= scope_kind != ScopeKind::Kv && rights.has(Right::Write);
         }
     }
     if all == RightSet::default() {
         return;
     }
-    // A client with any right beyond reading may use its own sessions, and send notices to others. Only one with all
-    // rights may end sessions of others.
+    // A client with any right beyond reading may use its own sessions, and send notices to others. Only one with an
+    // `admin` scope may end sessions of others.
     let mut for_sessions = RightSet::of(&[Right::Read]);
     if all != for_sessions {
         for_sessions = for_sessions.and(RightSet::of(&[Right::TakePart]));
     }
     let mut for_notices = for_sessions;
-    if all.has(Right::Write) {
+    if is_admin {
         for_notices = for_notices.and(RightSet::of(&[Right::Write]));
         if name.is_empty() {
             for_sessions = for_notices;

@@ -82,6 +82,8 @@ fn each_verb_has_its_rights() {
         ("config:write", "/a/config/x/y/items/z", &[Right::Read, Right::Acknowledge, Right::Edit]),
         ("config:publish", "/a/config/x/y/items/z", &[Right::Read, Right::Acknowledge, Right::Publish]),
         ("kv:write", "/a/kv/x", &[Right::Read, Right::Write]),
+        ("kv:write", "/a/_sessions/1f", &[Right::Read, Right::TakePart]),
+        ("kv:write", "/a/_notices/1f", &[Right::Read, Right::TakePart]),
         ("kv:read", "/a/kv/x", &[Right::Read]),
         ("kv:acquire locks:write cluster:read LOCKS:read", "/a/locks/x/1f", &[]),
     ] {

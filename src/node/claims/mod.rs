@@ -100,8 +100,11 @@ impl Locks<'_> {
     ) -> Result<Option<Claim>, Error> {
         self.handle.confirm_reads().await?;
         let mut permission = self.handle.auth().watch_permission(identity);
-        let is_own =
-            self.handle.leases().info(lease).is_some_and(|info| !info.owner.is_empty() && info.owner == identity.user);
+        let is_own = self
+            .handle
+            .leases()
+            .info(lease)
+            .is_some_and(|info| !info.owner.is_empty() && info.owner == identity.owner());
         if let Claimable::Ranked { prefix } = thing {
             if is_own {
                 return Box::pin(self.handle.elections().wait_for_turn(

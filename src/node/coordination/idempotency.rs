@@ -56,7 +56,7 @@ impl RequestKey {
 
     /// Returns the key of the answer. Each client has its own folder, because a new answer replaces the oldest one in a full folder.
     fn record(&self, identity: &Identity) -> Bytes {
-        let (whose, which) = (hash(&identity.user), hash(&self.name));
+        let (whose, which) = (hash(&identity.owner()), hash(&self.name));
         [&self.answers[..], whose.as_bytes(), b"/", which.as_bytes()].concat().into()
     }
 }

@@ -29,12 +29,18 @@ use crate::{Fault, Machine, ReadError, Tenant};
 /// Maximum TTL of a lease in seconds (etcd's figure). The edge checks it too; this check covers every entry.
 const LEASE_TTL_MAX: i64 = 9_000_000_000;
 
+/// Number of operations up to which a transaction is short. Each can read a value of more than a megabyte.
+const SHORT_OPERATIONS_MAX: usize = 16;
+
 impl Machine {
-    /// Whether the duration of a command depends on the number of keys in a range, or on a lease with many of them.
+    /// Whether a command has many operations, reads a range, or ends a lease with much data.
     fn may_take_long(&self, command: &Command) -> bool {
         match command {
             Command::Delete(delete) => delete.range.is_wide(),
-            Command::Txn(txn) => txn.ranges().any(KeyRange::is_wide),
+            Command::Txn(txn) => {
+                let operations = txn.compares.len() + txn.success.len().max(txn.failure.len());
+                operations > SHORT_OPERATIONS_MAX || txn.ranges().any(KeyRange::is_wide)
+            }
             Command::LeaseRevoke { id } | Command::LeaseExpire { id, .. } => {
                 let leases = self.shared.leases.read();
                 // The end of a leadership reads all candidates.
@@ -115,7 +121,7 @@ impl Machine {
             }
             Command::Compact { revision } => self.compact(group, revision).map_err(ReadError::from),
             Command::LeaseGrant { id, ttl } => {
-                let granted = Granted { id, ttl, key: None, owner: identity.user.as_str().into() };
+                let granted = Granted { id, ttl, key: None, owner: identity.owner().into() };
                 self.grant(group, granted).map_err(ReadError::from)
             }
             Command::LeaseTtl { id, ttl } => self.change_ttl(group, id, ttl).map_err(ReadError::from),

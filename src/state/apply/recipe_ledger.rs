@@ -13,11 +13,10 @@ use bytes::Bytes;
 use model::{Identity, KeyRange, KeyValue, LeaseId, PutRequest, Rejection, Revision, Right, Rights};
 use recipes::{Ledger, Owner, Queue};
 
-use crate::ReadError;
 use crate::apply::queues::{LINE_WEIGHT_MAX, Queues};
 use crate::apply::write_batch::WriteBatch;
-use crate::facts::lease::LEASE_SIZE_MAX;
 use crate::facts::permission::Caller;
+use crate::{DataSize, ReadError};
 
 /// The ledger of one command.
 pub(crate) struct BatchLedger<'a, 'd> {
@@ -104,9 +103,8 @@ impl Ledger for BatchLedger<'_, '_> {
         if self.caller.identity.grant.is_none() {
             self.caller.may_write_lease(self.batch.leases(), lease)?;
         }
-        let data = self.batch.leases().read().size(lease);
-        if !self.caller.rights.is_all() && data.weight() >= LEASE_SIZE_MAX {
-            return Err(Rejection::RequestTooLarge.into());
+        if !self.caller.rights.is_all() {
+            self.batch.leases().read().admit_to(lease, DataSize { keys: 1, kib: 0 })?;
         }
         let put = PutRequest { key, value, lease, ..PutRequest::default() };
         self.batch.check_put(&put)?;
@@ -125,7 +123,7 @@ impl Ledger for BatchLedger<'_, '_> {
     }
 
     fn grant_lease(&mut self, id: LeaseId, ttl: i64, key: Option<&Bytes>) {
-        self.batch.grant_lease(id, ttl, key, &self.caller.identity.user);
+        self.batch.grant_lease(id, ttl, key, &self.caller.identity.owner());
     }
 
     fn ends_with(&self, id: LeaseId, key: &Bytes) -> bool {

@@ -24,9 +24,9 @@ const RANGE_BYTES_MAX: usize = 256 * 1024 * 1024;
 /// Maximum [cost] of the keys that a transaction reads one by one. All operations can have large values.
 const SINGLES_COST_MAX: usize = 2 * COST_MAX;
 
-/// Maximum [cost] of all ranges, the last one included, in a write of a user other than root. Members estimate the size of a
-/// write before they propose it. This limit stops writes that the estimate misses.
-const LIMITED_COST_MAX: usize = COST_MAX + COST_MAX / 5;
+/// Maximum [cost] of a write of a user other than root, with its last range. Keys that it reads one by one count twice, because it
+/// can write them again. Members estimate the size of a write before they propose it. This limit stops writes that the estimate misses.
+const LIMITED_COST_MAX: usize = COST_MAX - COST_MAX / 5;
 
 /// Cost of each range in addition to that of its keys: a count reads the keys at the edges of its range.
 const RANGE_COST: usize = COST_MAX / 500;
@@ -47,10 +47,14 @@ struct TxnCost {
 }
 
 impl TxnCost {
-    /// Refuses another condition or operation after too many large values were read one by one.
+    /// Refuses another condition or operation after too much was read.
     fn begin(&mut self, batch: &WriteBatch<'_>) -> Result<(), Rejection> {
         self.singles_cost += batch.take_cost();
-        if self.singles_cost > SINGLES_COST_MAX { Err(Rejection::RequestTooLarge) } else { Ok(()) }
+        if self.singles_cost > SINGLES_COST_MAX || self.cost_left() == 0 {
+            Err(Rejection::RequestTooLarge)
+        } else {
+            Ok(())
+        }
     }
 
     /// Refuses another range after too many keys.
@@ -66,7 +70,7 @@ impl TxnCost {
 
     /// The cost that the present range may still have.
     const fn cost_left(&self) -> usize {
-        if self.is_limited { LIMITED_COST_MAX.saturating_sub(self.cost) } else { usize::MAX }
+        if self.is_limited { LIMITED_COST_MAX.saturating_sub(self.cost + 2 * self.singles_cost) } else { usize::MAX }
     }
 
     /// Answers a range, or refuses it.

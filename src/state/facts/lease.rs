@@ -16,7 +16,7 @@ use crate::{DataSize, Fault};
 
 /// Maximum [weight](DataSize::weight) of the keys on a lease to which a user other than root attaches keys. The end of the
 /// lease deletes all of them in one revision.
-pub(crate) const LEASE_SIZE_MAX: i64 = if cfg!(test) { 500 } else { 250_000 };
+const LEASE_SIZE_MAX: i64 = if cfg!(test) { 500 } else { 250_000 };
 
 /// Owner of the leases of deleted users. An empty owner would open them to all users.
 const DELETED_USER: &str = "\0deleted";
@@ -30,7 +30,7 @@ pub struct LeaseInfo {
     pub remaining: i64,
     /// The key with which the lease ends, if it was granted for one.
     pub key: Option<Bytes>,
-    /// The user or subject of an access token that owns it. Empty if the cluster granted it to itself, or if
+    /// The [name](Identity::owner) of the user or subject that owns it. Empty if the cluster granted it to itself, or if
     /// authentication was disabled.
     pub owner: String,
 }
@@ -55,11 +55,15 @@ impl Lease {
     }
 
     /// A lease without keys belongs to its owner alone. One with keys belongs to every client that may write all of
-    /// them, as in etcd. The subject of an access token keeps its own lease, regardless of the attached keys: recipes
-    /// write keys on it that the subject could not write directly.
+    /// them, as in etcd. The subject of an access token keeps its own lease while its token lets recipes write one of
+    /// the attached keys: it could not write them directly, and other clients attach keys too.
     fn permit(&self, identity: &Identity, rights: &Rights) -> Result<(), Rejection> {
-        let is_own = *identity.user == *self.owner;
-        if is_own && identity.grant.is_some() {
+        let is_own = *identity.owner() == *self.owner;
+        let takes_part = |right| rights.may_with_any(right, &self.keys).is_ok();
+        if is_own
+            && identity.grant.is_some()
+            && [Right::TakePart, Right::Write, Right::Acknowledge].into_iter().any(takes_part)
+        {
             return Ok(());
         }
         if self.keys.is_empty() && !is_own && !self.owner.is_empty() {
@@ -161,16 +165,22 @@ impl LeaseTable {
         self.leases.get(&id).map(|lease| lease.size).unwrap_or_default()
     }
 
-    /// Refuses events that would make a lease heavier than [`LEASE_SIZE_MAX`].
+    /// Refuses events that would add keys or data to a lease beyond the limits for users other than root.
     pub(crate) fn admit(&self, events: &[Event]) -> Result<(), Rejection> {
-        let mut added = BTreeMap::<LeaseId, i64>::new();
+        let mut added = BTreeMap::<LeaseId, DataSize>::new();
         for event in events.iter().filter(|event| event.kv.lease.is_some()) {
             let attached = event.previous.as_ref().filter(|previous| previous.lease == event.kv.lease);
-            let step = DataSize::of(&event.kv) - attached.map(DataSize::of).unwrap_or_default();
-            *added.entry(event.kv.lease).or_default() += step.weight();
+            let sum = added.entry(event.kv.lease).or_default();
+            *sum = *sum + DataSize::of(&event.kv) - attached.map(DataSize::of).unwrap_or_default();
         }
-        let is_too_heavy = |(id, added)| added > 0 && self.size(id).weight() + added > LEASE_SIZE_MAX;
-        if added.into_iter().any(is_too_heavy) { Err(Rejection::RequestTooLarge) } else { Ok(()) }
+        added.into_iter().filter(|(_, added)| added.weight() > 0).try_for_each(|(id, added)| self.admit_to(id, added))
+    }
+
+    /// Refuses to add data to a lease beyond these limits.
+    pub(crate) fn admit_to(&self, id: LeaseId, added: DataSize) -> Result<(), Rejection> {
+        let size = self.size(id) + added;
+        let fits = size.weight() <= LEASE_SIZE_MAX && size.kib <= DataSize::USER_KIB_MAX;
+        if fits { Ok(()) } else { Err(Rejection::RequestTooLarge) }
     }
 
     /// Whether a key is attached to a lease.
@@ -191,7 +201,7 @@ impl LeaseTable {
     /// Checks that a client may renew a lease. A missing lease is not refused here.
     pub(crate) fn permit_renewal(&self, id: LeaseId, identity: &Identity, rights: &Rights) -> Result<(), Rejection> {
         let Some(lease) = self.leases.get(&id) else { return Ok(()) };
-        let is_own = *identity.user == *lease.owner && rights.may_with_any(Right::Write, &lease.keys).is_ok();
+        let is_own = *identity.owner() == *lease.owner && rights.may_with_any(Right::Write, &lease.keys).is_ok();
         if is_own { Ok(()) } else { lease.permit(identity, rights) }
     }
 

@@ -31,7 +31,9 @@ use crate::Fault;
 use crate::storage::fjall_place::Directory;
 use crate::storage::table_compaction::{MERGE_ROOM_BYTES, TableCompactions, deleted_tables};
 use crate::storage::write_back::WriteBack;
-use crate::storage::{Edit, Entries, PARTITION_STARTS, STORED_KEY_BYTES_MAX, Storage, View, is_empty, partition_of};
+use crate::storage::{
+    Edit, Entries, PARTITION_STARTS, STORED_KEY_BYTES_MAX, Storage, View, is_empty, large_values, partition_of,
+};
 
 /// The keyspaces, one for each partition.
 const KEYSPACES: [&str; PARTITION_STARTS.len()] = ["current", "history", "log"];
@@ -128,7 +130,7 @@ fn open_partitions(database: &Database) -> Result<Partitions, Fault> {
 /// Options for the newest versions. For point reads, they have small blocks with a hash of their keys, and filters.
 fn current_options() -> KeyspaceCreateOptions {
     KeyspaceCreateOptions::default()
-        .data_block_size_policy(BlockSizePolicy::all(4 * 1024))
+        .data_block_size_policy(BlockSizePolicy::all(large_values::BLOCK_BYTES))
         .data_block_hash_ratio_policy(HashRatioPolicy::all(0.75))
         .filter_block_pinning_policy(PinningPolicy::all(true))
         .index_block_pinning_policy(PinningPolicy::all(true))
@@ -273,7 +275,9 @@ impl FjallStorage {
 
     fn write(&self, group: &mut dyn Iterator<Item = Edit>) -> Result<(), fjall::Error> {
         let mut ingestions = PARTITION_STARTS.map(|_| None);
-        for (key, value) in group {
+        let before = self.database.snapshot();
+        let is_stored = |key: &[u8]| before.contains_key(&self.partitions[0], key);
+        large_values::separate(group, is_stored, |(key, value)| {
             assert!(key.len() <= STORED_KEY_BYTES_MAX, "a key of {} bytes", key.len());
             let partition = partition_of(&key);
             let (ingestion, write_back) = match &mut ingestions[partition] {
@@ -288,8 +292,9 @@ impl FjallStorage {
                 Some(value) => ingestion.write(key, value)?,
                 None => ingestion.write_tombstone(key)?,
             }
-            write_back.wrote(bytes)?;
-        }
+            Ok(write_back.wrote(bytes)?)
+        })?;
+        drop(before);
         let mut begun = ingestions.into_iter().rev().flatten();
         begun.try_for_each(|(ingestion, _)| ingestion.finish())
     }
@@ -313,8 +318,7 @@ impl View for FjallView {
         if key.len() > STORED_KEY_BYTES_MAX {
             return Ok(None);
         }
-        let found = self.snapshot.get(&self.partitions[partition_of(key)], key);
-        Ok(found.map_err(|error| self.directory.failed(error))?.map(Bytes::from))
+        self.stored(key)?.map(|value| self.with_large(key, value)).transpose()
     }
 
     fn range(&self, start: Bound<&[u8]>, end: Bound<&[u8]>) -> Entries<'_> {
@@ -327,7 +331,10 @@ impl View for FjallView {
             Bound::Unbounded => None,
         };
         let (first, last) = (partition(start).unwrap_or(0), partition(end).unwrap_or(PARTITION_STARTS.len() - 1));
-        let scans: Vec<_> = (first..=last).map(|partition| self.scan(partition, start, end)).collect();
+        let around =
+            large_values::around(start, end).into_iter().filter(|(start, end)| first == 0 && !is_empty(*start, *end));
+        let later = (first.max(1)..=last).map(|partition| self.scan(partition, start, end));
+        let scans: Vec<_> = around.map(|(start, end)| self.scan(0, start, end)).chain(later).collect();
         Box::new(scans.into_iter().flatten())
     }
 }
@@ -337,17 +344,30 @@ impl FjallView {
         Self { snapshot: database.snapshot(), partitions: partitions.clone(), directory: Arc::clone(directory) }
     }
 
-    fn scan(
-        &self,
+    fn stored(&self, key: &[u8]) -> Result<Option<Bytes>, Fault> {
+        let found = self.snapshot.get(&self.partitions[partition_of(key)], key);
+        Ok(found.map_err(|error| self.directory.failed(error))?.map(Bytes::from))
+    }
+
+    /// The value of a key with this record, which is empty if the value is [large](large_values).
+    fn with_large(&self, key: &[u8], record: Bytes) -> Result<Bytes, Fault> {
+        match record.is_empty().then(|| large_values::key_in_area(key)).flatten() {
+            Some(moved) => Ok(self.stored(&moved)?.unwrap_or(record)),
+            None => Ok(record),
+        }
+    }
+
+    fn scan<'v>(
+        &'v self,
         partition: usize,
         start: Bound<&[u8]>,
         end: Bound<&[u8]>,
-    ) -> impl Iterator<Item = Result<(Bytes, Bytes), Fault>> + Send + use<> {
+    ) -> impl Iterator<Item = Result<(Bytes, Bytes), Fault>> + Send + use<'v> {
         let entries = self.snapshot.range::<&[u8], _>(&self.partitions[partition], (start, end));
-        let directory = Arc::clone(&self.directory);
-        entries.map(move |entry| {
-            let (key, value) = entry.into_inner().map_err(|error| directory.failed(error))?;
-            Ok((Bytes::from(key), Bytes::from(value)))
+        entries.map(|entry| {
+            let (key, record) = entry.into_inner().map_err(|error| self.directory.failed(error))?;
+            let value = self.with_large(&key, Bytes::from(record))?;
+            Ok((Bytes::from(key), value))
         })
     }
 }
@@ -393,6 +413,26 @@ mod tests {
         assert!(storage.view().get(&key).unwrap().is_some());
         storage.compact().unwrap();
         assert!(storage.view().get(&key).unwrap().is_none());
+    }
+
+    #[test]
+    fn a_large_value_lies_apart_from_its_neighbours_until_it_is_replaced() {
+        let folder = tempfile::tempdir().unwrap();
+        let storage = FjallStorage::create(Directory::new(folder.path().join("store"), true, None)).unwrap();
+        let key = |name: u8| Bytes::from(vec![0x20, name]);
+        let (small, large) = (Bytes::from_static(b"v"), Bytes::from(vec![7; 100_000]));
+        let all = || storage.view().range(Bound::Unbounded, Bound::Unbounded).map(Result::unwrap).collect::<Vec<_>>();
+        let area = || storage.partitions[0].prefix(large_values::PADDING_KEY).count();
+        let first =
+            [(key(1), small.clone()), (key(2), large.clone()), (key(3), large.clone()), (key(4), large.clone())];
+        storage.ingest(&mut first.iter().map(|(key, value)| (key.clone(), Some(value.clone())))).unwrap();
+        let before = storage.view();
+        assert_eq!((all(), area()), (first.to_vec(), 4));
+        assert!(storage.partitions[0].get(key(2)).unwrap().unwrap().is_empty());
+        let second = [(key(2), Some(small.clone())), (key(3), None), (key(4), Some(Bytes::new()))];
+        storage.ingest(&mut second.into_iter()).unwrap();
+        assert_eq!((all(), area()), (vec![(key(1), small.clone()), (key(2), small), (key(4), Bytes::new())], 1));
+        assert_eq!(before.get(&key(3)).unwrap(), Some(large));
     }
 
     #[test]

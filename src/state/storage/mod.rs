@@ -7,12 +7,14 @@
 //!   one first*: a group that is visible on one partition, now or after a crash, is visible on all later ones. When
 //!   [`Storage::ingest`] returns, it is on all partitions.
 //! - A [`View`] never changes.
+//! - No key begins with the byte 21, which belongs to the storage (`large_values.rs`).
 //!
 //! Partitions exist because the three kinds of data age differently: one is rewritten all the time, one grows at random
 //! places, one grows at its end. `fjall.rs` has the cost of merging them together.
 
 pub(crate) mod fjall;
 pub(crate) mod fjall_place;
+mod large_values;
 pub(crate) mod memory;
 pub(crate) mod place;
 pub(crate) mod table_compaction;
@@ -43,6 +45,7 @@ pub trait Storage: Send + Sync {
     fn view(&self) -> Arc<dyn View>;
 
     /// Writes a group, in strictly ascending order of keys, each at most [`STORED_KEY_BYTES_MAX`] long and none empty.
+    /// Only one caller at a time may write.
     ///
     /// # Errors
     ///

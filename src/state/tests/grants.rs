@@ -177,14 +177,14 @@ fn whose_a_session_is_is_kept() {
         let who = member("a");
         ok(&mut rig, &who, acquire(new_session(1)));
         let owner = |rig: &Rig| rig.reader().lease(LeaseId::new(1)).unwrap().owner;
-        assert_eq!(owner(&rig), who.user);
+        assert_eq!(owner(&rig), who.owner());
         let nobodys = rig.reader().hash().unwrap();
         rig.flush();
         rig.restart();
-        assert_eq!((owner(&rig), rig.reader().hash().unwrap()), (who.user.clone(), nobodys));
+        assert_eq!((owner(&rig), rig.reader().hash().unwrap()), (who.owner().into_owned(), nobodys));
         let mut other = Rig::in_memory();
         other.take_over(&rig);
-        assert_eq!(owner(&other), who.user);
+        assert_eq!(owner(&other), who.owner());
         let mut unowned = Rig::in_memory();
         ok(&mut unowned, &Identity::default(), acquire(new_session(1)));
         assert_ne!(unowned.reader().hash().unwrap(), nobodys, "members that differ in it differ");
@@ -240,17 +240,39 @@ fn the_state_machine_limits_the_writes_of_users_other_than_root() {
     let (user, root) = (subject("u", &[Right::Read, Right::Write], "/pay/"), Identity::cluster());
     let keys = ["/pay/1", "/pay/2", "/pay/3", "/pay/4"];
     for key in keys {
-        ok(&mut rig, &user, put(key, &"v".repeat(300 * 1024)));
+        ok(&mut rig, &user, put(key, &"v".repeat(260 * 1024)));
     }
     ok(&mut rig, &user, grant(1));
-    let attach = |key: &str| Op::Put(PutRequest { ignore_value: true, lease: LeaseId::new(1), ..put_request(key, "") });
-    ok(&mut rig, &user, Command::Txn(txn(vec![attach(keys[0])])));
+    let attach =
+        |key: &str| Command::Put(PutRequest { ignore_value: true, lease: LeaseId::new(1), ..put_request(key, "") });
+    ok(&mut rig, &user, attach(keys[0]));
+    assert_eq!(rig.reply_to(user.clone(), attach(keys[1])).result, Err(Rejection::RequestTooLarge));
+    ok(&mut rig, &root, attach(keys[1]));
     let names = Op::Range(RangeRequest { keys_only: true, limit: 3, ..read("/pay/", "/pay0") });
     let all = Compare { range: span("/pay/", "/pay0"), result: CompareResult::Greater, operand: Operand::Version(0) };
     let other = Op::Put(put_request("/pay/x", ""));
+    let rewrite = Op::Put(PutRequest { ignore_value: true, ..put_request(keys[2], "") });
     let compared = TxnRequest { compares: vec![all], ..txn(vec![other.clone()]) };
-    for request in [txn(vec![attach(keys[1])]), txn(vec![names, other]), compared] {
+    for request in [txn(vec![rewrite, other.clone()]), txn(vec![names, other]), compared] {
         assert_eq!(rig.reply_to(user.clone(), Command::Txn(request.clone())).result, Err(Rejection::RequestTooLarge));
         ok(&mut rig, &root, Command::Txn(request));
+    }
+}
+
+#[test]
+fn a_session_needs_a_token_for_its_place_and_no_user_of_the_same_name_owns_it() {
+    let mut rig = secured();
+    let (owner, elsewhere) = (member("a"), subject("a", &[Right::Read, Right::Write], "/other/"));
+    rig.reply_to(Identity::cluster(), Command::Auth(add_user(&owner.user))).result.unwrap();
+    let namesake = Identity::of_user(owner.user.clone(), rig.reader().auth().revision());
+    ok(&mut rig, &owner, acquire(new_session(1)));
+    ok(&mut rig, &owner, grant(2));
+    denied(&mut rig, &elsewhere, revoke(1));
+    denied(&mut rig, &elsewhere, put_leased("/other/x", 1));
+    let renewal = rig.reader().permit_renewal(LeaseId::new(1), &elsewhere, elsewhere.grant.as_ref().unwrap().rights());
+    assert_eq!(renewal, Err(Rejection::PermissionDenied));
+    denied(&mut rig, &namesake, revoke(2));
+    for lease in [1, 2] {
+        ok(&mut rig, &owner, revoke(lease));
     }
 }
