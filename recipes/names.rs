@@ -26,6 +26,9 @@ const DEFAULT_NAMESPACE: &str = "default";
 /// The namespace in which names are prefixes of etcd keys.
 pub(crate) const VERBATIM_NAMESPACE: &str = "-";
 
+/// The folder of the notices to sessions in a namespace.
+pub const NOTICES: &str = "_notices/";
+
 /// Reason why a name is invalid, as a sentence for people.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("{0}")]
@@ -92,13 +95,13 @@ impl Namespace {
     /// Prefix of the keys of all notices to sessions.
     #[must_use]
     pub fn notices(&self) -> Bytes {
-        format!("/{}/_notices/", self.0).into()
+        format!("/{}/{NOTICES}", self.0).into()
     }
 
     /// The key of a notice to a session, on its lease.
     #[must_use]
     pub fn notice_key(&self, session: SessionId) -> Bytes {
-        format!("/{}/_notices/{session}", self.0).into()
+        format!("/{}/{NOTICES}{session}", self.0).into()
     }
 
     /// The key of a session's record.

@@ -87,7 +87,7 @@ impl KeySet {
         self.spans.get(before).is_some_and(|(first, _)| end.is_none_or(|end| *first < end))
     }
 
-    fn span_at(&self, key: &[u8]) -> Option<&Span> {
+    pub(crate) fn span_at(&self, key: &[u8]) -> Option<&Span> {
         let after = self.spans.partition_point(|(start, _)| start.as_ref() <= key);
         let span = self.spans.get(after.checked_sub(1)?)?;
         span.1.as_ref().is_none_or(|end| key < end.as_ref()).then_some(span)

@@ -1,6 +1,7 @@
 //! Rights to keys, merged into sets of ranges when they change, so that a check is one lookup.
 
 use std::collections::BTreeSet;
+use std::ops::Bound;
 
 use bytes::Bytes;
 
@@ -138,6 +139,23 @@ impl Rights {
     /// [`Rejection::PermissionDenied`].
     pub fn may_with_any(&self, right: Right, keys: &BTreeSet<Bytes>) -> Result<(), Rejection> {
         granted(self.is_root || self.keys[right as usize].covers_any(keys))
+    }
+
+    /// Those of `keys` to which the client has none of these rights, in ascending order. It skips each granted range in one step.
+    pub fn beyond<'k>(&'k self, rights: &'k [Right], keys: &'k BTreeSet<Bytes>) -> impl Iterator<Item = &'k Bytes> {
+        let mut from = (!self.is_root).then_some(Bound::Unbounded);
+        std::iter::from_fn(move || {
+            loop {
+                let key = keys.range::<Bytes, _>((from?, Bound::Unbounded)).next()?;
+                match rights.iter().find_map(|right| self.keys[*right as usize].span_at(key)) {
+                    Some((_, end)) => from = end.as_ref().map(Bound::Included),
+                    None => {
+                        from = Some(Bound::Excluded(key));
+                        return Some(key);
+                    }
+                }
+            }
+        })
     }
 
     /// Checks that a client has a right to at least one key of a range. The right to write a key includes all others but the right to read it.

@@ -58,16 +58,20 @@ fn find_counts<'t>(txn: &'t TxnRequest, counted: &mut Vec<&'t KeyRange>) {
     }
 }
 
-/// Refuses a write that would stop the others for too long. Returns the size of its ranges.
+/// Refuses a write that would stop the others for too long. Returns the size of its ranges, or of the lease that it ends.
 pub(crate) fn admit(reader: &Reader, command: &Command, is_root: impl Fn() -> bool) -> Result<i64, Error> {
     let in_ranges = data_in_ranges(reader, command);
     if is_too_large(in_ranges, &is_root) {
         return Err(Rejection::RequestTooLarge.into());
     }
-    if is_too_large(data_on_leases(reader, command), is_root) {
+    let on_lease = data_on_leases(reader, command);
+    if is_too_large(on_lease, &is_root) || (on_lease.keys > DataSize::USER_LEASE_KEYS_MAX && !is_root()) {
         return Err(Error::LimitReached("keys of a lease"));
     }
-    Ok(in_ranges.weight())
+    match command {
+        Command::LeaseRevoke { id } => Ok(reader.size_on_lease(*id).weight()),
+        _ => Ok(in_ranges.weight()),
+    }
 }
 
 /// Whether a write scans garbage that the store is about to remove. It is long then, regardless of its size.

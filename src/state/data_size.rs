@@ -16,7 +16,10 @@ pub struct DataSize {
 
 impl DataSize {
     /// Maximum [`Self::kib`] of one write, and of one lease, for users other than root. Members write such data up to three times.
-    pub const USER_KIB_MAX: i64 = 100_000;
+    pub const USER_KIB_MAX: i64 = if cfg!(test) { 500 } else { 100_000 };
+
+    /// Maximum [`Self::keys`] of a lease to which a user other than root attaches keys. The end of the lease reads them one by one.
+    pub const USER_LEASE_KEYS_MAX: i64 = if cfg!(test) { 500 } else { 50_000 };
 
     /// Duration of the work with this data: one for each key, and one for each KiB of large values.
     #[must_use]

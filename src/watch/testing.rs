@@ -131,15 +131,15 @@ impl History for Arc<TestStore> {
         let read_max = if inner.read_max == 0 { usize::MAX } else { inner.read_max };
         let mut bytes = 0;
         let read = inner.changes.iter().filter(|change| change.revision >= from).take(read_max);
+        let bare = |event: &Event| Event { previous: None, ..event.clone() };
+        let read =
+            read.map(|change| Change { revision: change.revision, events: change.events.iter().map(bare).collect() });
         let read = read.take_while(|change| {
             let is_first = bytes == 0;
             bytes += size_of_change(change);
             is_first || bytes <= bytes_max
         });
-        let bare = |event: &Event| Event { previous: None, ..event.clone() };
-        Ok(read
-            .map(|change| Change { revision: change.revision, events: change.events.iter().map(bare).collect() })
-            .collect())
+        Ok(read.collect())
     }
 
     fn value_at(&self, key: &[u8], revision: Revision) -> Result<Option<KeyValue>, HistoryError> {

@@ -181,11 +181,11 @@ const BOUNDS: &[(&str, &str, &[&str])] = &[
         "src/node/request_size.rs",
         &["KIB_MAX: i64 = if cfg!(test) { 20 } else { 2 * 1024 * 1024 };"],
     ),
-    ("data attached to a lease | 250,000 keys", "src/node/request_size.rs", &["is_too_large(data_on_leases("]),
+    ("data attached to a lease", "src/node/request_size.rs", &["is_too_large(on_lease, "]),
     (
-        "data attached to a lease | 250,000 keys",
-        "src/state/facts/lease.rs",
-        &["LEASE_SIZE_MAX: i64 = if cfg!(test) { 500 } else { 250_000 };"],
+        "data on all leases that end with the keys of one delete, such as keys with a `ttl` | 80,000 keys",
+        "src/state/apply/expiry.rs",
+        &["ENDED_KEYS_MAX: i64 = if cfg!(test) { 100 } else { 80_000 };"],
     ),
     (
         "keys that a transaction reads one by one | 1,000,000",
@@ -311,9 +311,12 @@ const BOUNDS: &[(&str, &str, &[&str])] = &[
         &["LIMITED_COST_MAX: usize = COST_MAX - COST_MAX / 5;"],
     ),
     (
-        "data attached to a lease | 250,000 keys and 100,000 KiB",
+        "data attached to a lease | 50,000 keys and 100,000 KiB",
         "src/state/data_size.rs",
-        &["USER_KIB_MAX: i64 = 100_000;"],
+        &[
+            "USER_KIB_MAX: i64 = if cfg!(test) { 500 } else { 100_000 };",
+            "KEYS_MAX: i64 = if cfg!(test) { 500 } else { 50_000 };",
+        ],
     ),
     ("logins that wait", "src/node/auth/passwords.rs", &["WAITING_MAX: usize = 500;"]),
     ("claims that wait for a lock | 100,000", "src/rest/claims/request.rs", &["WAITING_MAX: u32 = 100_000;"]),

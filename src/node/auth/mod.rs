@@ -143,8 +143,8 @@ impl AccessControl<'_> {
         })
     }
 
-    /// Refuses to renew a lease of the cluster, or one that the caller may not end. The owner needs the right to write only one of
-    /// the attached keys, because other clients can attach keys too: a client that requests the release of a lock does so.
+    /// Refuses to renew a lease of the cluster, or one that the caller may not end. The owner needs no right to notices and
+    /// leaderships, because other clients attach them: a client that requests the release of a lock does so.
     ///
     /// # Errors
     ///

@@ -19,10 +19,10 @@ use std::time::Duration;
 
 use consensus::{Leadership, LeaseAuthority, LeaseLife, NotLeading};
 use futures::StreamExt;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, OptionFuture};
 use futures::stream::FuturesUnordered;
 use model::{AppliedBatch, Command, LeaseChange, LeaseId, LogIndex, Rejection, Term};
-use tokio::sync::{mpsc, oneshot, watch as latest};
+use tokio::sync::{Semaphore, mpsc, oneshot, watch as latest};
 use tokio::time::{Instant, sleep_until};
 
 use crate::context::Context;
@@ -30,6 +30,7 @@ use crate::error::{Error, Unavailable};
 use crate::inbox::{Fact, FactReceiver};
 use crate::leases::checkpoints::{Checkpoints, KeepAliveAnswer};
 use crate::leases::table::{LeaseTable, Renewal};
+use crate::request_size::LONG;
 use crate::tasks::Tasks;
 
 /// Maximum number of requests that wait for the keeper.
@@ -109,6 +110,8 @@ pub(crate) struct Keeper {
     /// Keepalives of leases whose revocation is in progress. They are answered after it was applied.
     ending: BTreeMap<LeaseId, Vec<oneshot::Sender<KeepAliveAnswer>>>,
     revocations: FuturesUnordered<BoxFuture<'static, (LeaseId, Result<(), Error>)>>,
+    /// One permit for revocations of leases with much data, so that other writes are applied between them.
+    long_revocations: Arc<Semaphore>,
     checkpoints: Checkpoints,
     /// Index up to which the keeper has followed the log.
     told: LogIndex,
@@ -133,6 +136,7 @@ pub(crate) fn spawn(context: &Context, facts: FactReceiver, grace: Duration, tas
         table: LeaseTable::default(),
         ending: BTreeMap::new(),
         revocations: FuturesUnordered::new(),
+        long_revocations: Arc::new(Semaphore::new(1)),
         checkpoints: Checkpoints::default(),
         told: LogIndex::default(),
         known: None,
@@ -324,8 +328,12 @@ impl Keeper {
             let Some(id) = self.table.take_due(Instant::now()) else { return };
             let proposer = Arc::clone(&self.context.proposer);
             let expire = Command::LeaseExpire { id, stay: proposer.ids().lease() };
-            self.revocations
-                .push(Box::pin(async move { (id, proposer.propose_as_leader(term, expire).await.map(drop)) }));
+            let is_long = self.context.reader.size_on_lease(id).weight() >= LONG;
+            let turn = is_long.then(|| Arc::clone(&self.long_revocations).acquire_owned());
+            self.revocations.push(Box::pin(async move {
+                let _turn = OptionFuture::from(turn).await;
+                (id, proposer.propose_as_leader(term, expire).await.map(drop))
+            }));
         }
     }
 

@@ -180,7 +180,7 @@ impl Machine {
         command: impl FnOnce(&mut WriteBatch<'_>, bool) -> Result<Outcome, ReadError>,
     ) -> Result<Outcome, ReadError> {
         let is_limited = !self.auth.rights(identity)?.is_all();
-        let (outcome, written) = self.write(group, |batch, _| command(batch, is_limited))?;
+        let (outcome, written) = self.write(group, is_limited, |batch, _| command(batch, is_limited))?;
         if is_limited {
             self.shared.leases.read().admit(&written.events)?;
         }
@@ -192,11 +192,12 @@ impl Machine {
     fn write(
         &mut self,
         group: &Group,
+        is_limited: bool,
         command: impl FnOnce(&mut WriteBatch<'_>, &mut Queues) -> Result<Outcome, ReadError>,
     ) -> Result<(Outcome, Written), ReadError> {
         let mut batch = WriteBatch::new(&group.view, &self.shared.leases).proposed_at(group.now_ms);
         let outcome = command(&mut batch, &mut self.queues)?;
-        expiry::end_without_key(&mut batch)?;
+        expiry::end_without_key(&mut batch, is_limited)?;
         Ok((outcome, batch.finish()))
     }
 
@@ -223,7 +224,7 @@ impl Machine {
         let caller = Caller { identity, rights: auth.rights(identity)? };
         let required = recipe.permission();
         let is_space_used_up = self.alarms.is_space_used_up();
-        self.write(group, |batch, queues| {
+        self.write(group, !caller.rights.is_all(), |batch, queues| {
             let mut ledger = BatchLedger { batch, queues, caller, right: required.right, has_space: !is_space_used_up };
             ledger.permit(required.owner)?;
             let outcome = recipes::apply(recipe, &mut ledger).map(Outcome::Recipe)?;
@@ -339,7 +340,7 @@ impl Machine {
         part: impl FnOnce(&mut WriteBatch<'_>, &mut Queues, &BTreeSet<Bytes>) -> Result<(), ReadError>,
     ) -> Result<Outcome, ReadError> {
         let keys = self.shared.leases.read().keys(id).ok_or(Rejection::LeaseNotFound)?;
-        let (outcome, written) = self.write(group, |batch, queues| {
+        let (outcome, written) = self.write(group, false, |batch, queues| {
             batch.end_lease(id);
             part(batch, queues, &keys).map(|()| Outcome::LeaseRevoked)
         })?;

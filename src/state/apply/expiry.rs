@@ -28,6 +28,12 @@ const SESSION_RECORDS_MAX: usize = 16;
 /// Maximum size of the values that are examined as records of claims on several lines. Parsing them can take 0.2 s.
 const RECORD_BYTES_MAX: usize = 4 * 1024 * 1024;
 
+/// Maximum number of keys on all leases that one command of a user other than root ends.
+const ENDED_KEYS_MAX: i64 = if cfg!(test) { 100 } else { 80_000 };
+
+/// [Weight](DataSize::weight) of the search for a line. The end of a session examines at most 2,000 lines.
+const SEARCH_WEIGHT: i64 = LINE_WEIGHT_MAX / 2000;
+
 /// Deletes the keys of a lease.
 pub(crate) fn delete(batch: &mut WriteBatch<'_>, keys: &BTreeSet<Bytes>) -> Result<(), ReadError> {
     let succession = succession(batch, keys)?;
@@ -44,9 +50,16 @@ fn delete_all<'k>(
     lookup::for_each(batch.view(), keys, |kv| end(batch, kv, succession))
 }
 
-/// Ends the leases whose own key the command has deleted or moved, and deletes their other keys.
-pub(crate) fn end_without_key(batch: &mut WriteBatch<'_>) -> Result<(), ReadError> {
+/// Ends the leases whose own key the command has deleted or moved, and deletes their other keys. `is_limited` marks a
+/// command of a user other than root.
+pub(crate) fn end_without_key(batch: &mut WriteBatch<'_>, is_limited: bool) -> Result<(), ReadError> {
     let leases = batch.without_their_key();
+    if is_limited && leases.len() > 1 {
+        let all: DataSize = leases.iter().map(|lease| batch.leases().read().size(*lease)).sum();
+        if all.keys > ENDED_KEYS_MAX || all.kib > DataSize::USER_KIB_MAX {
+            return Err(Rejection::RequestTooLarge.into());
+        }
+    }
     leases.iter().for_each(|lease| batch.end_lease(*lease));
     if batch.uses_ending_lease() {
         return Err(Rejection::LeaseNotFound.into());
@@ -166,10 +179,10 @@ fn held(
     for (key, line) in claims.take(DELAYED_LOCKS_MAX) {
         let (is_held, weight) = match (weight_left > 0).then(|| queues.get(batch, &line, weight_left)) {
             Some(Ok(line)) => (line.queue.head().is_some_and(|head| head.key == key), line.weight),
-            Some(Err(ReadError::Rejected(_))) | None => (true, weight_left),
+            Some(Err(ReadError::Rejected(_))) | None => (true, weight_left.max(0)),
             Some(Err(ReadError::Fault(fault))) => return Err(fault),
         };
-        weight_left -= weight;
+        weight_left -= weight + SEARCH_WEIGHT;
         if is_held {
             held.insert(key.clone());
         }

@@ -8,15 +8,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
-use model::{Event, Identity, LeaseId, Rejection, Right, Rights};
+use model::{Event, Identity, LeaseId, Rejection, Right, Rights, namespace_of};
+use recipes::names::NOTICES;
+use recipes::sync::election_led;
 use recipes::{InUse, ResourceCounts};
 
 use crate::format::{self, LeaseRecord};
 use crate::{DataSize, Fault};
 
-/// Maximum [weight](DataSize::weight) of the keys on a lease to which a user other than root attaches keys. The end of the
-/// lease deletes all of them in one revision.
-const LEASE_SIZE_MAX: i64 = if cfg!(test) { 500 } else { 250_000 };
+/// Maximum number of keys that other clients' recipes attach to a session: notices and leaderships.
+const GIVEN_KEYS_MAX: usize = 1000;
+
+/// The rights by which a client attaches keys to its own lease.
+const OWN_KEYS: [Right; 3] = [Right::Write, Right::TakePart, Right::Acknowledge];
 
 /// Owner of the leases of deleted users. An empty owner would open them to all users.
 const DELETED_USER: &str = "\0deleted";
@@ -60,10 +64,7 @@ impl Lease {
     fn permit(&self, identity: &Identity, rights: &Rights) -> Result<(), Rejection> {
         let is_own = *identity.owner() == *self.owner;
         let takes_part = |right| rights.may_with_any(right, &self.keys).is_ok();
-        if is_own
-            && identity.grant.is_some()
-            && [Right::TakePart, Right::Write, Right::Acknowledge].into_iter().any(takes_part)
-        {
+        if is_own && identity.grant.is_some() && OWN_KEYS.into_iter().any(takes_part) {
             return Ok(());
         }
         if self.keys.is_empty() && !is_own && !self.owner.is_empty() {
@@ -71,6 +72,10 @@ impl Lease {
         }
         rights.may_with_all(Right::Write, &self.keys)
     }
+}
+
+fn is_notice(key: &[u8]) -> bool {
+    namespace_of(key).is_some_and(|(_, rest)| rest.starts_with(NOTICES.as_bytes()))
 }
 
 /// All leases.
@@ -173,13 +178,16 @@ impl LeaseTable {
             let sum = added.entry(event.kv.lease).or_default();
             *sum = *sum + DataSize::of(&event.kv) - attached.map(DataSize::of).unwrap_or_default();
         }
-        added.into_iter().filter(|(_, added)| added.weight() > 0).try_for_each(|(id, added)| self.admit_to(id, added))
+        added
+            .into_iter()
+            .filter(|(_, added)| added.keys > 0 || added.kib > 0)
+            .try_for_each(|(id, added)| self.admit_to(id, added))
     }
 
     /// Refuses to add data to a lease beyond these limits.
     pub(crate) fn admit_to(&self, id: LeaseId, added: DataSize) -> Result<(), Rejection> {
         let size = self.size(id) + added;
-        let fits = size.weight() <= LEASE_SIZE_MAX && size.kib <= DataSize::USER_KIB_MAX;
+        let fits = size.keys <= DataSize::USER_LEASE_KEYS_MAX && size.kib <= DataSize::USER_KIB_MAX;
         if fits { Ok(()) } else { Err(Rejection::RequestTooLarge) }
     }
 
@@ -199,10 +207,17 @@ impl LeaseTable {
     }
 
     /// Checks that a client may renew a lease. A missing lease is not refused here.
+    ///
+    /// The owner needs a right to each key that it has attached itself. So it cannot keep a lock after the right to it was revoked.
     pub(crate) fn permit_renewal(&self, id: LeaseId, identity: &Identity, rights: &Rights) -> Result<(), Rejection> {
         let Some(lease) = self.leases.get(&id) else { return Ok(()) };
-        let is_own = *identity.owner() == *lease.owner && rights.may_with_any(Right::Write, &lease.keys).is_ok();
-        if is_own { Ok(()) } else { lease.permit(identity, rights) }
+        if *identity.owner() != *lease.owner {
+            return lease.permit(identity, rights);
+        }
+        let is_given = |key: &Bytes| is_notice(key) || election_led(key).is_some();
+        let mut beyond = rights.beyond(&OWN_KEYS, &lease.keys);
+        let is_allowed = beyond.by_ref().take(GIVEN_KEYS_MAX).all(is_given) && beyond.next().is_none();
+        if is_allowed { Ok(()) } else { Err(Rejection::PermissionDenied) }
     }
 
     /// Adds a new lease. For `key` and `owner` see [`LeaseInfo`].

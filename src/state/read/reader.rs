@@ -278,8 +278,8 @@ impl Reader {
         self.shared.load().leases.read().look_at_keys(id, look)
     }
 
-    /// Checks that a client may renew a lease: its owner if it may write any of the attached keys, and every client
-    /// that may end the lease. A missing lease is not refused here.
+    /// Checks that a client may renew a lease: its owner if it has the rights to the keys that it has attached, and every
+    /// other client that may end the lease. A missing lease is not refused here.
     ///
     /// # Errors
     ///

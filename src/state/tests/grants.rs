@@ -219,7 +219,8 @@ fn a_forged_answer_gives_no_access_to_the_session_of_another_tenant() {
 fn a_forged_claim_reaches_no_key_of_its_session_in_another_namespace() {
     let mut rig = secured();
     let (victim, forger) = (subject("v", &[Right::Read, Right::Write], "/"), subject("f", &[Right::Write], "/pay/"));
-    ok(&mut rig, &victim, acquire(new_session(7)));
+    ok(&mut rig, &victim, grant(7));
+    ok(&mut rig, &victim, acquire(Session::Existing(LeaseId::new(7))));
     ok(&mut rig, &victim, put_leased("/private/locks/job/7", 7));
     let record = contender_key(&bytes(LOCK), LeaseId::new(7));
     let value = bytes(r#"{"keys":["/private/locks/job/7"]}"#);
@@ -230,7 +231,7 @@ fn a_forged_claim_reaches_no_key_of_its_session_in_another_namespace() {
     );
     let give_up = GiveUp { record, token: None, extent: GiveUpExtent::Whole };
     ok(&mut rig, &Identity::cluster(), recipe(&recipes::Command::GiveUp(give_up)));
-    assert_eq!(rig.keys_of(LeaseId::new(7)), ["/pay/_sessions/7", "/private/locks/job/7"]);
+    assert_eq!(rig.keys_of(LeaseId::new(7)), ["/private/locks/job/7"]);
 }
 
 /// Members check these limits before they propose a write, but only by an estimate and by the applied state.
@@ -275,4 +276,34 @@ fn a_session_needs_a_token_for_its_place_and_no_user_of_the_same_name_owns_it() 
     for lease in [1, 2] {
         ok(&mut rig, &owner, revoke(lease));
     }
+}
+
+#[test]
+fn an_owner_renews_its_session_only_with_the_rights_to_all_its_own_keys() {
+    let mut rig = secured();
+    let (wide, narrow) = (subject("a", &[Right::Write], "/"), subject("a", &[Right::Write], "/own/"));
+    let may_renew = |rig: &Rig, who: &Identity| {
+        rig.reader().permit_renewal(LeaseId::new(1), who, who.grant.as_ref().unwrap().rights()).is_ok()
+    };
+    ok(&mut rig, &wide, grant(1));
+    for key in ["/own/a", "/own/b", "/pay/_notices/1", "/pay/priority-elections/e/leader"] {
+        ok(&mut rig, &wide, put_leased(key, 1));
+        assert!(may_renew(&rig, &narrow), "{key}");
+    }
+    ok(&mut rig, &wide, put_leased("/pay/locks/orders/1", 1));
+    assert!(may_renew(&rig, &wide) && !may_renew(&rig, &narrow));
+}
+
+#[test]
+fn one_delete_of_a_user_ends_leases_with_a_limited_number_of_keys() {
+    let mut rig = secured();
+    let user = subject("u", &[Right::Read, Right::Write], "/pay/");
+    for session in 1..=51 {
+        ok(&mut rig, &user, acquire(new_session(session)));
+    }
+    let all = || delete(LOCK, "/pay/locks/orders0");
+    assert_eq!(rig.reply_to(user.clone(), all()).result, Err(Rejection::RequestTooLarge));
+    ok(&mut rig, &user, release(1));
+    ok(&mut rig, &user, all());
+    assert_eq!(rig.reader().leases(), []);
 }
