@@ -72,7 +72,8 @@ use middleware::namespace_quota;
 use middleware::quota_usage::QuotaUsage;
 use middleware::stream_ticket;
 use middleware::tickets::Tickets;
-use middleware::{audit, authentication, metrics, rate_limit};
+use middleware::user_pace::Paces;
+use middleware::{audit, authentication, metrics, pacing, rate_limit};
 use problem::{Kind, Problem, pages as problem_pages};
 use rendering::Rendering;
 use request::request_id::RequestIds;
@@ -105,6 +106,7 @@ pub fn router(
         lists,
         jobs: JobPool::default(),
         rendering: Rendering::default(),
+        paces: Paces::default(),
     };
     let rest = Rest { handle, shared: Arc::new(shared) };
     site::routes()
@@ -120,7 +122,8 @@ pub fn router(
 async fn through_layers(State(rest): State<Arc<Rest>>, request: Request, next: Next) -> Response {
     let rest = &*rest;
     let route = move |request| next.run(request);
-    let guard = move |request| if_lock::refuse_unchecked(rest, request, route);
+    let pace = move |request| pacing::pace(rest, request, route);
+    let guard = move |request| if_lock::refuse_unchecked(rest, request, pace);
     let quota = move |request| namespace_quota::enforce(rest, request, guard);
     let authentication = move |request| authentication::authenticate(rest, request, quota);
     let ticket = move |request| stream_ticket::redeem(rest, request, authentication);

@@ -17,6 +17,7 @@ use crate::events::cursor::{Cursor, Epoch};
 use crate::job_pool::JobPool;
 use crate::middleware::quota_usage::QuotaUsage;
 use crate::middleware::tickets::Tickets;
+use crate::middleware::user_pace::Paces;
 use crate::problem::{Kind, Problem};
 use crate::rendering::Rendering;
 use crate::request::request_id::RequestIds;
@@ -48,6 +49,7 @@ pub(crate) struct Shared {
     pub(crate) lists: BTreeMap<ResourceKind, ReadFields>,
     pub(crate) jobs: JobPool,
     pub(crate) rendering: Rendering,
+    pub(crate) paces: Paces,
 }
 
 /// Reads from the store of this member at `revision`, which it has applied. Zero is the newest.

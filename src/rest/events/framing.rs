@@ -183,10 +183,15 @@ pub(crate) fn respond(framing: Framing, source: impl Source) -> Response {
     (headers, Body::from_stream(futures::StreamExt::chain(preamble, frames))).into_response()
 }
 
+/// Whether a response is a stream.
+pub(crate) fn is_stream(response: &Response) -> bool {
+    let content_type = response.headers().get(CONTENT_TYPE).and_then(|content_type| content_type.to_str().ok());
+    content_type.is_some_and(Framing::is_content_type)
+}
+
 /// If the response is a stream, calls `make` and keeps the value until the stream ends.
 pub(crate) fn keep_with_stream<T: Send + 'static>(response: Response, make: impl FnOnce() -> T) -> Response {
-    let content_type = response.headers().get(CONTENT_TYPE).and_then(|content_type| content_type.to_str().ok());
-    if !content_type.is_some_and(Framing::is_content_type) {
+    if !is_stream(&response) {
         return response;
     }
     let kept = make();

@@ -1,12 +1,14 @@
-//! Layers around all routes: the envelope of answers, metrics, the audit log, rate limits, authentication and quotas.
+//! Layers around all routes: the envelope of answers, metrics, the audit log, rate limits, authentication, quotas and pacing.
 
 pub(crate) mod audit;
 pub(crate) mod authentication;
 pub(crate) mod envelope;
 pub(crate) mod metrics;
 pub(crate) mod namespace_quota;
+pub(crate) mod pacing;
 pub(crate) mod quota_usage;
 pub(crate) mod rate_limit;
 pub(crate) mod required_scope;
 pub(crate) mod stream_ticket;
 pub(crate) mod tickets;
+pub(crate) mod user_pace;

@@ -172,11 +172,13 @@ fn is_stream(request: &Request) -> bool {
 }
 
 /// Whether a request may have to wait for other clients: for a lock, for a message, for a change.
-fn may_wait(request: &Request) -> bool {
+pub(crate) fn may_wait(request: &Request) -> bool {
     let mut segments = request.uri().path().rsplit('/');
     let part = match *request.method() {
         Method::GET => {
-            return request.uri().query().is_some_and(|query| query.split('&').any(|pair| pair.starts_with("wait=")));
+            // Parsed, because a client can escape the name.
+            let query = request.uri().query().and_then(|query| Query::parse(query).ok());
+            return query.is_some_and(|mut query| query.bytes("wait").is_some());
         }
         Method::POST => segments.next(),
         Method::PUT => segments.nth(1),

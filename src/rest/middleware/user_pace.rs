@@ -1,0 +1,136 @@
+//! Pauses in the work for the streams and waiting reads of one user.
+//!
+//! One write can wake thousands of them, and each renders its own answer. Together they would occupy the threads for many seconds, and all
+//! other requests would wait. So they pause after each slice of work, and the member serves other clients meanwhile.
+
+use std::collections::BTreeMap;
+use std::future::poll_fn;
+use std::pin::pin;
+use std::sync::{Arc, Weak};
+use std::task::Poll;
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::response::Response;
+use futures::StreamExt;
+use parking_lot::Mutex;
+use tokio::sync::Semaphore;
+use tokio::time::{Instant, sleep};
+
+/// Duration of the work between two pauses.
+const SLICE: Duration = Duration::from_millis(20);
+
+/// Ratio of the work to the pause after it. No pause is longer than a slice.
+const WORK_PER_PAUSE: u32 = 8;
+
+/// The pace of each user that has streams or waiting reads.
+#[derive(Debug, Default)]
+pub(crate) struct Paces(Mutex<BTreeMap<String, Weak<Pace>>>);
+
+/// The recent work for one user.
+#[derive(Debug)]
+pub(crate) struct Pace {
+    /// Duration of the work since the last pause, and the end of the last work.
+    work: Mutex<(Duration, Instant)>,
+    /// Its holder makes the pause. The other tasks wait in order.
+    pause: Semaphore,
+}
+
+impl Paces {
+    pub(crate) fn of(&self, user: &str) -> Arc<Pace> {
+        let mut paces = self.0.lock();
+        if let Some(pace) = paces.get(user).and_then(Weak::upgrade) {
+            return pace;
+        }
+        paces.retain(|_, pace| pace.strong_count() > 0);
+        let pace = Arc::new(Pace { work: Mutex::new((Duration::ZERO, Instant::now())), pause: Semaphore::new(1) });
+        paces.insert(user.to_owned(), Arc::downgrade(&pace));
+        pace
+    }
+}
+
+impl Pace {
+    /// Runs a future. Each of its polls counts as work, and waits for a pause that is due.
+    pub(crate) async fn run<T>(&self, future: impl Future<Output = T>) -> T {
+        let mut future = pin!(future);
+        loop {
+            self.pause_if_due().await;
+            let begun = Instant::now();
+            let polled = futures::poll!(&mut future);
+            self.count(begun, Instant::now());
+            if let Poll::Ready(output) = polled {
+                return output;
+            }
+            // The future wakes the task.
+            let mut has_waited = false;
+            poll_fn(|_| if std::mem::replace(&mut has_waited, true) { Poll::Ready(()) } else { Poll::Pending }).await;
+        }
+    }
+
+    /// The same response, with each frame of its body as work.
+    pub(crate) fn stream(self: Arc<Self>, response: Response) -> Response {
+        response.map(|body| {
+            Body::from_stream(futures::stream::unfold(
+                (self, body.into_data_stream()),
+                |(pace, mut frames)| async move {
+                    let frame = pace.run(frames.next()).await?;
+                    Some((frame, (pace, frames)))
+                },
+            ))
+        })
+    }
+
+    /// Adds work. Half of the time since the last work counts as a pause, so a light load never pauses.
+    fn count(&self, begun: Instant, ended: Instant) {
+        let (work, last) = &mut *self.work.lock();
+        *work = work.saturating_sub(begun.saturating_duration_since(*last) / 2) + (ended - begun);
+        *last = ended;
+    }
+
+    fn pause_due(&self) -> Option<Duration> {
+        let (work, _) = *self.work.lock();
+        (work >= SLICE).then(|| (work / WORK_PER_PAUSE).min(SLICE))
+    }
+
+    async fn pause_if_due(&self) {
+        if self.pause_due().is_none() {
+            return;
+        }
+        let _turn = self.pause.acquire().await;
+        if let Some(pause) = self.pause_due() {
+            // On the heap, because each stream has this future.
+            Box::pin(sleep(pause)).await;
+            self.work.lock().0 = Duration::ZERO;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_user_pauses_after_a_slice_of_work_and_others_do_not() {
+        let (paces, begun) = (Paces::default(), Instant::now());
+        let busy = paces.of("busy");
+        busy.count(begun, begun + SLICE / 2);
+        assert_eq!(paces.of("busy").run(async { 7 }).now_or_never(), Some(7));
+        busy.count(begun, begun + SLICE);
+        assert_eq!(paces.of("busy").run(async { 7 }).now_or_never(), None);
+        assert_eq!(paces.of("other").run(async { 7 }).now_or_never(), Some(7));
+        futures::future::join_all((0..1000).map(|_| busy.run(async {}))).await;
+        assert!(begun.elapsed() >= SLICE / WORK_PER_PAUSE && begun.elapsed() < SLICE, "one pause for all");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn work_with_long_gaps_needs_no_pause() {
+        let (pace, begun) = (Paces::default().of("light"), Instant::now());
+        for at in (0..100).map(|number| begun + 2 * SLICE * number) {
+            pace.count(at, at + SLICE / 2);
+        }
+        assert_eq!(pace.pause_due(), None);
+        pace.run(sleep(SLICE)).await;
+    }
+}
