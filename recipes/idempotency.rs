@@ -122,6 +122,10 @@ impl Idempotent {
     }
 
     fn carry_out<L: Ledger>(&self, ledger: &mut L) -> Result<IdempotentOutcome, L::Fault> {
+        // The stored outcome names the session.
+        if let Some(Command::OpenSession(OpenSession { record: Some(record), .. })) = self.command.as_deref() {
+            ledger.permit_to_take_part(&record.key)?;
+        }
         let known = self.known(ledger)?;
         // Another client wrote a value that is no record, so it does not concern this request.
         if let Some((fingerprint, stored)) = known.as_ref().and_then(parse) {

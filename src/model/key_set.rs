@@ -70,15 +70,6 @@ impl KeySet {
         true
     }
 
-    /// Whether any of `keys` is in the set. It looks up at most one key for each span.
-    #[must_use]
-    pub fn covers_any(&self, keys: &BTreeSet<Bytes>) -> bool {
-        self.spans.iter().any(|(start, end)| {
-            let first = keys.range::<Bytes, _>(start..).next();
-            first.is_some_and(|key| end.as_ref().is_none_or(|end| key < end))
-        })
-    }
-
     /// Whether any key of `range` is in the set.
     #[must_use]
     pub fn meets(&self, range: &KeyRange) -> bool {

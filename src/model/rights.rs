@@ -132,15 +132,6 @@ impl Rights {
         granted(self.is_root || self.keys[right as usize].covers_all(keys))
     }
 
-    /// Checks a right to at least one of `keys`, as fast as [`Self::may_with_all`].
-    ///
-    /// # Errors
-    ///
-    /// [`Rejection::PermissionDenied`].
-    pub fn may_with_any(&self, right: Right, keys: &BTreeSet<Bytes>) -> Result<(), Rejection> {
-        granted(self.is_root || self.keys[right as usize].covers_any(keys))
-    }
-
     /// Those of `keys` to which the client has none of these rights, in ascending order. It skips each granted range in one step.
     pub fn beyond<'k>(&'k self, rights: &'k [Right], keys: &'k BTreeSet<Bytes>) -> impl Iterator<Item = &'k Bytes> {
         let mut from = (!self.is_root).then_some(Bound::Unbounded);

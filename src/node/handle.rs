@@ -278,6 +278,7 @@ impl Handle {
     /// See [`Error`].
     pub async fn txn(&self, identity: Identity, txn: TxnRequest) -> Result<TxnResponse, Error> {
         txn.check(self.limits())?;
+        request_size::admit_steps(&txn, self.limits(), || self.is_root(&identity))?;
         request_size::admit_counts(&self.context().reader, &txn, || self.is_root(&identity))?;
         self.context().metrics.txns.fetch_add(1, Ordering::Relaxed);
         if txn.is_read_only() {

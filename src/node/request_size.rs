@@ -3,7 +3,9 @@
 //! The size of a write is what the state machine has to read for it. It executes one command after the other, so the writes of all clients wait
 //! meanwhile. The size of a read is the memory of its answer.
 
-use model::{Command, KeyRange, LeaseId, Op, PutRequest, RangeRequest, Rejection, Revision, SortOrder, TxnRequest};
+use model::{
+    Command, KeyRange, LeaseId, Limits, Op, PutRequest, RangeRequest, Rejection, Revision, SortOrder, TxnRequest,
+};
 use state::{DataSize, Reader};
 
 use crate::error::Error;
@@ -28,6 +30,31 @@ pub(crate) const ANSWER_BYTES_MAX: usize = 256 * 1024 * 1024;
 
 /// Number of ranges that a transaction may count in any data. Each count reads up to 8 MiB at the edges of its range.
 const COUNTS_MAX: usize = if cfg!(test) { 2 } else { 32 };
+
+/// Maximum [steps] of a transaction of a user other than root, as a multiple of `--max-txn-ops`.
+const STEPS_PER_OPERATION: usize = 10;
+
+/// Steps of a range with several keys. It searches each table of the store.
+const RANGE_STEPS: usize = 8;
+
+/// Refuses a transaction whose nested operations are too many.
+pub(crate) fn admit_steps(txn: &TxnRequest, limits: Limits, is_root: impl Fn() -> bool) -> Result<(), Rejection> {
+    let is_too_long = steps(txn) > limits.txn_ops_max.saturating_mul(STEPS_PER_OPERATION);
+    if is_too_long && !is_root() { Err(Rejection::TooManyOps) } else { Ok(()) }
+}
+
+/// The searches of the store for the conditions and the longer branch of a transaction.
+fn steps(txn: &TxnRequest) -> usize {
+    let of_range = |range: &KeyRange| if range.is_wide() { RANGE_STEPS } else { 1 };
+    let of_operation = |op: &Op| match op {
+        Op::Range(range) => of_range(&range.range),
+        Op::Delete(delete) => of_range(&delete.range),
+        Op::Put(_) => 1,
+        Op::Txn(txn) => steps(txn),
+    };
+    let [success, failure] = [&txn.success, &txn.failure].map(|ops| ops.iter().map(of_operation).sum::<usize>());
+    txn.compares.iter().map(|compare| of_range(&compare.range)).sum::<usize>() + success.max(failure)
+}
 
 /// Refuses a transaction that counts many ranges among very much data. A range with a limit is counted too.
 pub(crate) fn admit_counts(reader: &Reader, txn: &TxnRequest, is_root: impl Fn() -> bool) -> Result<(), Rejection> {
@@ -202,6 +229,17 @@ mod tests {
         }
         drop(handle);
         node.stop().await.unwrap();
+    }
+
+    #[test]
+    fn nested_operations_count_together() {
+        let txn = |success| TxnRequest { success, ..TxnRequest::default() };
+        let puts = Op::Txn(txn(vec![Op::Put(put("k".to_owned(), b"", LeaseId::NONE)); 64]));
+        let ranges = txn(vec![Op::Range(RangeRequest::new(KeyRange::prefix("k".into()))); 128]);
+        let admit = |txn: &TxnRequest, is_root| admit_steps(txn, Limits::default(), || is_root).is_ok();
+        assert!(admit(&ranges, false) && admit(&txn(vec![puts.clone(); 20]), false));
+        let many = txn(vec![puts; 21]);
+        assert!(!admit(&many, false) && admit(&many, true));
     }
 
     #[tokio::test]

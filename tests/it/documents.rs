@@ -318,6 +318,12 @@ const BOUNDS: &[(&str, &str, &[&str])] = &[
             "KEYS_MAX: i64 = if cfg!(test) { 500 } else { 50_000 };",
         ],
     ),
+    (
+        "operations of a transaction with all nested ones, if its user is not root | 10 times",
+        "src/node/request_size.rs",
+        &["STEPS_PER_OPERATION: usize = 10;", "RANGE_STEPS: usize = 8;"],
+    ),
+    ("a new key, if its user is not root | 4,096", "src/state/apply/commands.rs", &["KEY_BYTES_MAX: usize = 4096;"]),
     ("logins that wait", "src/node/auth/passwords.rs", &["WAITING_MAX: usize = 500;"]),
     ("claims that wait for a lock | 100,000", "src/rest/claims/request.rs", &["WAITING_MAX: u32 = 100_000;"]),
     (

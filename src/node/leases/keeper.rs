@@ -331,8 +331,13 @@ impl Keeper {
             let is_long = self.context.reader.size_on_lease(id).weight() >= LONG;
             let turn = is_long.then(|| Arc::clone(&self.long_revocations).acquire_owned());
             self.revocations.push(Box::pin(async move {
-                let _turn = OptionFuture::from(turn).await;
-                (id, proposer.propose_as_leader(term, expire).await.map(drop))
+                let (turn, begun) = (OptionFuture::from(turn).await, Instant::now());
+                let result = proposer.propose_as_leader(term, expire).await.map(drop);
+                if turn.is_some() && result.is_ok() {
+                    // Other writes get half of the time.
+                    sleep_until(Instant::now() + begun.elapsed()).await;
+                }
+                (id, result)
             }));
         }
     }

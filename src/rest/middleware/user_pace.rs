@@ -14,7 +14,7 @@ use axum::body::Body;
 use axum::response::Response;
 use futures::StreamExt;
 use parking_lot::Mutex;
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{Instant, sleep};
 
 /// Duration of the work between two pauses.
@@ -50,14 +50,21 @@ impl Paces {
 }
 
 impl Pace {
+    /// Runs a request that waits. Such requests of a user work one at a time, because each can move its work to another thread.
+    pub(crate) async fn run<T>(&self, request: impl Future<Output = T>) -> T {
+        self.drive(request, true).await
+    }
+
     /// Runs a future. Each of its polls counts as work, and waits for a pause that is due.
-    pub(crate) async fn run<T>(&self, future: impl Future<Output = T>) -> T {
+    async fn drive<T>(&self, future: impl Future<Output = T>, is_exclusive: bool) -> T {
         let mut future = pin!(future);
         loop {
-            self.pause_if_due().await;
+            let turn = if is_exclusive || self.pause_due().is_some() { self.turn().await } else { None };
+            let turn = turn.filter(|_| is_exclusive);
             let begun = Instant::now();
             let polled = futures::poll!(&mut future);
             self.count(begun, Instant::now());
+            drop(turn);
             if let Poll::Ready(output) = polled {
                 return output;
             }
@@ -73,7 +80,7 @@ impl Pace {
             Body::from_stream(futures::stream::unfold(
                 (self, body.into_data_stream()),
                 |(pace, mut frames)| async move {
-                    let frame = pace.run(frames.next()).await?;
+                    let frame = pace.drive(frames.next(), false).await?;
                     Some((frame, (pace, frames)))
                 },
             ))
@@ -92,16 +99,15 @@ impl Pace {
         (work >= SLICE).then(|| (work / WORK_PER_PAUSE).min(SLICE))
     }
 
-    async fn pause_if_due(&self) {
-        if self.pause_due().is_none() {
-            return;
-        }
-        let _turn = self.pause.acquire().await;
+    /// Waits for the tasks before this one, and then for a pause that is due.
+    async fn turn(&self) -> Option<SemaphorePermit<'_>> {
+        let turn = self.pause.acquire().await.ok();
         if let Some(pause) = self.pause_due() {
             // On the heap, because each stream has this future.
             Box::pin(sleep(pause)).await;
             self.work.lock().0 = Duration::ZERO;
         }
+        turn
     }
 }
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use model::{
     AlarmChange, AuthCommand, Change, Command, Event, EventKind, Identity, KeyRange, KeyValue, LeaseChange,
-    LeaseCheckpoint, LeaseId, Level, LogId, Proposal, Rejection, Revision, Right, SetQuota, Usage,
+    LeaseCheckpoint, LeaseId, Level, LogId, Proposal, Rejection, Revision, Right, Rights, SetQuota, Usage,
 };
 use recipes::sync::election_led;
 use recipes::{Guard, Ledger};
@@ -28,6 +28,9 @@ use crate::{Fault, Machine, ReadError, Tenant};
 
 /// Maximum TTL of a lease in seconds (etcd's figure). The edge checks it too; this check covers every entry.
 const LEASE_TTL_MAX: i64 = 9_000_000_000;
+
+/// Maximum length in bytes of a key that a user other than root creates. Long keys slow down the reads of their neighbours.
+const USER_KEY_BYTES_MAX: usize = 4096;
 
 /// Number of operations up to which a transaction is short. Each can read a value of more than a megabyte.
 const SHORT_OPERATIONS_MAX: usize = 16;
@@ -179,8 +182,10 @@ impl Machine {
         identity: &Identity,
         command: impl FnOnce(&mut WriteBatch<'_>, bool) -> Result<Outcome, ReadError>,
     ) -> Result<Outcome, ReadError> {
-        let is_limited = !self.auth.rights(identity)?.is_all();
-        let (outcome, written) = self.write(group, is_limited, |batch, _| command(batch, is_limited))?;
+        let auth = Arc::clone(&self.auth);
+        let rights = auth.rights(identity)?;
+        let is_limited = !rights.is_all();
+        let (outcome, written) = self.write(group, rights, |batch, _| command(batch, is_limited))?;
         if is_limited {
             self.shared.leases.read().admit(&written.events)?;
         }
@@ -192,13 +197,18 @@ impl Machine {
     fn write(
         &mut self,
         group: &Group,
-        is_limited: bool,
+        rights: &Rights,
         command: impl FnOnce(&mut WriteBatch<'_>, &mut Queues) -> Result<Outcome, ReadError>,
     ) -> Result<(Outcome, Written), ReadError> {
         let mut batch = WriteBatch::new(&group.view, &self.shared.leases).proposed_at(group.now_ms);
         let outcome = command(&mut batch, &mut self.queues)?;
-        expiry::end_without_key(&mut batch, is_limited)?;
-        Ok((outcome, batch.finish()))
+        expiry::end_without_key(&mut batch, rights)?;
+        let written = batch.finish();
+        let is_too_long = |event: &Event| event.is_create() && event.kv.key.len() > USER_KEY_BYTES_MAX;
+        if !rights.is_all() && written.events.iter().any(is_too_long) {
+            return Err(Rejection::RequestTooLarge.into());
+        }
+        Ok((outcome, written))
     }
 
     /// Applies the writes of a command to the state.
@@ -224,7 +234,7 @@ impl Machine {
         let caller = Caller { identity, rights: auth.rights(identity)? };
         let required = recipe.permission();
         let is_space_used_up = self.alarms.is_space_used_up();
-        self.write(group, !caller.rights.is_all(), |batch, queues| {
+        self.write(group, caller.rights, |batch, queues| {
             let mut ledger = BatchLedger { batch, queues, caller, right: required.right, has_space: !is_space_used_up };
             ledger.permit(required.owner)?;
             let outcome = recipes::apply(recipe, &mut ledger).map(Outcome::Recipe)?;
@@ -340,7 +350,7 @@ impl Machine {
         part: impl FnOnce(&mut WriteBatch<'_>, &mut Queues, &BTreeSet<Bytes>) -> Result<(), ReadError>,
     ) -> Result<Outcome, ReadError> {
         let keys = self.shared.leases.read().keys(id).ok_or(Rejection::LeaseNotFound)?;
-        let (outcome, written) = self.write(group, false, |batch, queues| {
+        let (outcome, written) = self.write(group, Rights::all(), |batch, queues| {
             batch.end_lease(id);
             part(batch, queues, &keys).map(|()| Outcome::LeaseRevoked)
         })?;

@@ -9,7 +9,7 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use model::{KeyValue, LeaseId, PutRequest, Rejection};
+use model::{KeyValue, LeaseId, PutRequest, Rejection, Rights};
 use recipes::sync::{self, Succession};
 use recipes::{ClaimRecord, LockDelay};
 
@@ -50,11 +50,12 @@ fn delete_all<'k>(
     lookup::for_each(batch.view(), keys, |kv| end(batch, kv, succession))
 }
 
-/// Ends the leases whose own key the command has deleted or moved, and deletes their other keys. `is_limited` marks a
-/// command of a user other than root.
-pub(crate) fn end_without_key(batch: &mut WriteBatch<'_>, is_limited: bool) -> Result<(), ReadError> {
-    let leases = batch.without_their_key();
-    if is_limited && leases.len() > 1 {
+/// Ends the leases whose own key the command has deleted or moved, and deletes their other keys. `rights` are those of the
+/// command's client.
+pub(crate) fn end_without_key(batch: &mut WriteBatch<'_>, rights: &Rights) -> Result<(), ReadError> {
+    let mut leases = batch.without_their_key();
+    leases.retain(|lease| batch.leases().read().ends_for(*lease, rights));
+    if !rights.is_all() && leases.len() > 1 {
         let all: DataSize = leases.iter().map(|lease| batch.leases().read().size(*lease)).sum();
         if all.keys > ENDED_KEYS_MAX || all.kib > DataSize::USER_KIB_MAX {
             return Err(Rejection::RequestTooLarge.into());

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use model::{Event, Identity, LeaseId, Rejection, Right, Rights, namespace_of};
 use recipes::names::NOTICES;
 use recipes::sync::election_led;
-use recipes::{InUse, ResourceCounts};
+use recipes::{InUse, ResourceCounts, is_session_record};
 
 use crate::format::{self, LeaseRecord};
 use crate::{DataSize, Fault};
@@ -59,23 +59,29 @@ impl Lease {
     }
 
     /// A lease without keys belongs to its owner alone. One with keys belongs to every client that may write all of
-    /// them, as in etcd. The subject of an access token keeps its own lease while its token lets recipes write one of
-    /// the attached keys: it could not write them directly, and other clients attach keys too.
+    /// them, as in etcd. The owner needs less: a right to each key that it has attached itself, directly or by a recipe.
     fn permit(&self, identity: &Identity, rights: &Rights) -> Result<(), Rejection> {
-        let is_own = *identity.owner() == *self.owner;
-        let takes_part = |right| rights.may_with_any(right, &self.keys).is_ok();
-        if is_own && identity.grant.is_some() && OWN_KEYS.into_iter().any(takes_part) {
-            return Ok(());
+        if *identity.owner() == *self.owner {
+            return if self.is_within(rights, is_given) { Ok(()) } else { Err(Rejection::PermissionDenied) };
         }
-        if self.keys.is_empty() && !is_own && !self.owner.is_empty() {
+        if self.keys.is_empty() && !self.owner.is_empty() {
             return Err(Rejection::PermissionDenied);
         }
         rights.may_with_all(Right::Write, &self.keys)
     }
+
+    /// Whether a client could have attached all keys, apart from exempt ones.
+    fn is_within(&self, rights: &Rights, is_exempt: impl Fn(&Bytes) -> bool) -> bool {
+        let mut beyond = rights.beyond(&OWN_KEYS, &self.keys);
+        beyond.by_ref().take(GIVEN_KEYS_MAX).all(is_exempt) && beyond.next().is_none()
+    }
 }
 
-fn is_notice(key: &[u8]) -> bool {
-    namespace_of(key).is_some_and(|(_, rest)| rest.starts_with(NOTICES.as_bytes()))
+/// Whether recipes of other clients attach this key to a session: a notice, or a leadership.
+fn is_given(key: &Bytes) -> bool {
+    let Some((_, rest)) = namespace_of(key) else { return false };
+    let is_election = rest.split(|byte| *byte == b'/').count() == 3 && election_led(key).is_some();
+    is_election || rest.starts_with(NOTICES.as_bytes())
 }
 
 /// All leases.
@@ -201,23 +207,15 @@ impl LeaseTable {
         self.leases.get(&id).is_some_and(|lease| lease.key.as_deref() == Some(key))
     }
 
-    /// Checks that a client may attach keys to a lease and end it. A missing lease is not refused here.
+    /// Checks that a client may attach keys to a lease, renew it and end it. A missing lease is not refused here.
     pub(crate) fn permit(&self, id: LeaseId, identity: &Identity, rights: &Rights) -> Result<(), Rejection> {
         self.leases.get(&id).map_or(Ok(()), |lease| lease.permit(identity, rights))
     }
 
-    /// Checks that a client may renew a lease. A missing lease is not refused here.
-    ///
-    /// The owner needs a right to each key that it has attached itself. So it cannot keep a lock after the right to it was revoked.
-    pub(crate) fn permit_renewal(&self, id: LeaseId, identity: &Identity, rights: &Rights) -> Result<(), Rejection> {
-        let Some(lease) = self.leases.get(&id) else { return Ok(()) };
-        if *identity.owner() != *lease.owner {
-            return lease.permit(identity, rights);
-        }
-        let is_given = |key: &Bytes| is_notice(key) || election_led(key).is_some();
-        let mut beyond = rights.beyond(&OWN_KEYS, &lease.keys);
-        let is_allowed = beyond.by_ref().take(GIVEN_KEYS_MAX).all(is_given) && beyond.next().is_none();
-        if is_allowed { Ok(()) } else { Err(Rejection::PermissionDenied) }
+    /// Whether a client ends a lease when it deletes the lease's own key. It does not if the lease has keys of others too.
+    pub(crate) fn ends_for(&self, id: LeaseId, rights: &Rights) -> bool {
+        let is_exempt = |key: &Bytes| is_given(key) || is_session_record(key, id);
+        self.leases.get(&id).is_some_and(|lease| lease.is_within(rights, is_exempt))
     }
 
     /// Adds a new lease. For `key` and `owner` see [`LeaseInfo`].

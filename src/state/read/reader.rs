@@ -285,7 +285,7 @@ impl Reader {
     ///
     /// [`Rejection::PermissionDenied`].
     pub fn permit_renewal(&self, id: LeaseId, identity: &Identity, rights: &Rights) -> Result<(), Rejection> {
-        self.shared.load().leases.read().permit_renewal(id, identity, rights)
+        self.shared.load().leases.read().permit(id, identity, rights)
     }
 
     /// Whether a key is attached to a lease.

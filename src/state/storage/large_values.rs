@@ -31,13 +31,16 @@ pub(super) const BLOCK_BYTES: u32 = 4 * 1024;
 /// Key of the padding.
 pub(super) const PADDING_KEY: &[u8] = &[TAG];
 
+/// Start and end of a range.
+type Bounds<'k> = (Bound<&'k [u8]>, Bound<&'k [u8]>);
+
 /// The key in the area for a key that can have a large value.
 pub(super) fn key_in_area(key: &[u8]) -> Option<Bytes> {
     (format::is_current(key) && key.len() > 1).then(|| [&[TAG], &key[1..]].concat().into())
 }
 
 /// The parts of a range before the area and after it. Either one may be empty.
-pub(super) fn around<'k>(start: Bound<&'k [u8]>, end: Bound<&'k [u8]>) -> [(Bound<&'k [u8]>, Bound<&'k [u8]>); 2] {
+pub(super) fn around<'k>(start: Bound<&'k [u8]>, end: Bound<&'k [u8]>) -> [Bounds<'k>; 2] {
     const AFTER: &[u8] = &[TAG + 1];
     let end_before = match end {
         Bound::Included(key) | Bound::Excluded(key) if key < PADDING_KEY => end,

@@ -330,6 +330,16 @@ fn a_login_is_current_until_its_user_gets_another_password() {
     );
 }
 
+#[test]
+fn a_notice_does_not_take_a_lease_from_its_owner() {
+    let mut rig = Rig::in_memory();
+    with_users(&mut rig);
+    allowed(&mut rig, "writer", grant(1));
+    allowed(&mut rig, ROOT, put_leased("/-/_notices/1", 1));
+    allowed(&mut rig, "writer", put_leased("b", 1));
+    allowed(&mut rig, "writer", revoke(1));
+}
+
 /// The keys on these leases decide whether a repeated request is executed again.
 #[test]
 fn no_client_attaches_a_key_to_a_lease_of_the_cluster() {

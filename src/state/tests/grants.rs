@@ -290,8 +290,11 @@ fn an_owner_renews_its_session_only_with_the_rights_to_all_its_own_keys() {
         ok(&mut rig, &wide, put_leased(key, 1));
         assert!(may_renew(&rig, &narrow), "{key}");
     }
-    ok(&mut rig, &wide, put_leased("/pay/locks/orders/1", 1));
+    // This key holds the lock, although its end is that of a leadership.
+    ok(&mut rig, &wide, put_leased("/pay/locks/orders/priority-elections/e/leader", 1));
     assert!(may_renew(&rig, &wide) && !may_renew(&rig, &narrow));
+    denied(&mut rig, &narrow, revoke(1));
+    denied(&mut rig, &narrow, put_leased("/own/c", 1));
 }
 
 #[test]
@@ -306,4 +309,35 @@ fn one_delete_of_a_user_ends_leases_with_a_limited_number_of_keys() {
     ok(&mut rig, &user, release(1));
     ok(&mut rig, &user, all());
     assert_eq!(rig.reader().leases(), []);
+}
+
+#[test]
+fn deleting_the_own_key_of_a_lease_does_not_end_its_keys_in_other_namespaces() {
+    let mut rig = secured();
+    let (owner, tenant) = (subject("o", &[Right::Read, Right::Write], "/"), subject("t", &[Right::Write], "/pay/"));
+    ok(&mut rig, &owner, acquire(new_session(1)));
+    ok(&mut rig, &owner, put_leased("/private/locks/job/1", 1));
+    ok(&mut rig, &tenant, delete(LOCK, "/pay/locks/orders0"));
+    assert_eq!(rig.keys_of(LeaseId::new(1)), ["/pay/_sessions/1", "/private/locks/job/1"]);
+}
+
+#[test]
+fn only_root_creates_very_long_keys() {
+    let mut rig = secured();
+    let (user, long) = (subject("u", &[Right::Write], "/pay/"), format!("/pay/{}", "k".repeat(4092)));
+    ok(&mut rig, &user, put(&long[..4096], ""));
+    assert_eq!(rig.reply_to(user.clone(), put(&long, "")).result, Err(Rejection::RequestTooLarge));
+    ok(&mut rig, &Identity::cluster(), put(&long, ""));
+    ok(&mut rig, &user, put(&long, "again"));
+}
+
+#[test]
+fn a_repeated_request_shows_its_session_only_with_the_right_to_it() {
+    let mut rig = secured();
+    let Session::New(open) = new_session(1) else { panic!("it is new") };
+    let (record, command) = (bytes("/pay/_requests/a/1"), Some(Box::new(open.into())));
+    let once = recipes::Idempotent { record, fingerprint: [1; 16], lease: LeaseId::new(90), ttl: 60, command };
+    let once = recipe(&recipes::Command::Idempotent(once));
+    ok(&mut rig, &member("a"), once.clone());
+    denied(&mut rig, &subject("a", &[Right::Write], "/other/"), once);
 }
