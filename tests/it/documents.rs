@@ -306,7 +306,7 @@ const BOUNDS: &[(&str, &str, &[&str])] = &[
         &["keys: 500_000, kib: 256 * 1024"],
     ),
     (
-        "both together in a transaction that writes, if its user is not root | 400,000",
+        "all that a writing transaction reads, if its user is not root | 400,000",
         "src/state/apply/txn.rs",
         &["LIMITED_COST_MAX: usize = COST_MAX - COST_MAX / 5;"],
     ),

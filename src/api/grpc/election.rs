@@ -11,7 +11,6 @@ use model::{
 };
 use node::{CampaignRequest, ClaimOutcome, KeyFollower, SessionRequest};
 use proto::v3electionpb as pb;
-use recipes::Release;
 use tonic::codegen::BoxStream;
 use tonic::{Request, Status};
 
@@ -179,8 +178,12 @@ impl pb::election_server::Election for Election {
     async fn resign(&self, request: Request<pb::ResignRequest>) -> Answer<pb::ResignResponse> {
         let answered = self.context.answer(Method::Resign, request, async |caller, request| {
             let leader = request.leader.ok_or_else(|| Status::unknown(LEADER_MISSING))?;
-            let release = Release { key: leader.key, token: Some(Revision::new(leader.rev)) };
-            self.context.handle().run(caller, release).await.map_err(status)?;
+            self.context
+                .handle()
+                .elections()
+                .resign(caller, leader.key, Revision::new(leader.rev))
+                .await
+                .map_err(status)?;
             Ok(pb::ResignResponse { header: Some(self.context.header_now()) })
         });
         answered.await

@@ -5,8 +5,8 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use model::{Identity, KeyRange, KeyValue, RangeRequest, Revision};
-use recipes::{Campaign, GiveUpExtent, Place, ValueMetadata, contender_key};
+use model::{Identity, KeyRange, KeyValue, LeaseId, RangeRequest, Rejection, Revision, Right};
+use recipes::{Campaign, GiveUpExtent, Place, Release, ValueMetadata, contender_key};
 
 use crate::claims::acquire::WaitOptions;
 use crate::claims::claim_outcome::ClaimOutcome;
@@ -50,10 +50,39 @@ impl Elections<'_> {
             // it.
             None => GiveUpExtent::IfWaiting(vec![Place::Mutex { prefix: prefix.clone() }]),
         };
+        if let SessionRequest::Existing(lease) = session {
+            self.permit_key(&identity, contender_key(&prefix, lease), |attached| attached == lease).await?;
+        }
         let campaign =
             Campaign { prefix: prefix.clone(), session: self.handle.sessions().of_request(session)?, value, about };
         Box::pin(self.handle.locks().claim_mutex(identity, prefix, campaign, extent, WaitOptions { wait, keep_place }))
             .await
+    }
+
+    /// Deletes the key of a candidate, if it was created at `token`.
+    ///
+    /// # Errors
+    ///
+    /// See [`Error`].
+    pub async fn resign(self, identity: Identity, key: Bytes, token: Revision) -> Result<(), Error> {
+        self.permit_key(&identity, key.clone(), |attached| attached.is_some()).await?;
+        self.handle.run(identity, Release { key, token: Some(token) }).await.map(drop)
+    }
+
+    /// Refuses an access token that may only take part, if `key` exists and its lease is not that of a candidate. etcd's API lets a client
+    /// name any key as a candidacy.
+    async fn permit_key(
+        self,
+        identity: &Identity,
+        key: Bytes,
+        is_candidate: impl Fn(LeaseId) -> bool,
+    ) -> Result<(), Error> {
+        let key = KeyRange::Single(key);
+        if identity.grant.is_none() || self.handle.auth().permit_some(identity, Right::Write, &key).is_ok() {
+            return Ok(());
+        }
+        let found = Box::pin(self.handle.range(identity, RangeRequest::new(key))).await?.kvs.pop();
+        if found.is_none_or(|kv| is_candidate(kv.lease)) { Ok(()) } else { Err(Rejection::PermissionDenied.into()) }
     }
 
     /// Returns the metadata of the value that `candidate` had at `revision`, from the records below `prefix`. Returns `None` if its client sent
@@ -74,5 +103,60 @@ impl Elections<'_> {
         let read = RangeRequest { serializable: true, ..RangeRequest::new(key).at(revision) };
         let record = self.handle.range(caller, read).await?.kvs.pop();
         Ok(record.filter(|record| record.mod_revision == candidate.mod_revision).map(|record| record.value))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use model::{AuthCommand, Grant, PutRequest, ROOT, RightSet};
+
+    use super::*;
+    use crate::{Claimable, testing};
+
+    fn subject(rights: &[Right]) -> Identity {
+        let grant = Grant::new(vec![(RightSet::of(rights), "/a/".into())]).unwrap();
+        Identity::of_subject("issuer#subject".to_owned(), Arc::new(grant))
+    }
+
+    #[tokio::test]
+    async fn a_client_without_the_right_to_write_changes_no_key_through_an_election() {
+        let directory = tempfile::tempdir().unwrap();
+        let node = testing::start(directory.path().join("a")).await;
+        let (handle, root) = (node.handle(), Identity::cluster);
+        let add = AuthCommand::UserAdd { name: ROOT.to_owned(), password: None };
+        let grant = AuthCommand::UserGrantRole { user: ROOT.to_owned(), role: ROOT.to_owned() };
+        let guest = AuthCommand::UserAdd { name: "guest".to_owned(), password: None };
+        let role = AuthCommand::RoleAdd { name: "read".to_owned() };
+        let permission = model::Permission { access: model::Access::Read, range: KeyRange::prefix("/a/".into()) };
+        let allow = AuthCommand::RoleGrantPermission { role: "read".to_owned(), permission };
+        let join = AuthCommand::UserGrantRole { user: "guest".to_owned(), role: "read".to_owned() };
+        for command in [add, grant, guest, role, allow, join, AuthCommand::Enable] {
+            handle.auth().change(root(), command).await.unwrap();
+        }
+        let guest = Identity::of_user("guest".to_owned(), handle.auth().current().revision());
+        let (reader, participant) = (subject(&[Right::Read]), subject(&[Right::Read, Right::TakePart]));
+        let mut revisions = Vec::new();
+        for (key, lease) in [("/a/e/1", 0), ("/a/e/2", 2)] {
+            let id = LeaseId::new(revisions.len() as i64 + 1);
+            handle.leases().grant(participant.clone(), id, 600).await.unwrap();
+            let put = PutRequest { key: key.into(), lease: LeaseId::new(lease), ..PutRequest::default() };
+            revisions.push(handle.put(root(), put).await.unwrap().revision);
+        }
+        let (prefix, wait) = (Bytes::from("/a/e/"), Duration::from_millis(1));
+        let denied = Some(Error::from(Rejection::PermissionDenied));
+        for (identity, lease) in [(&guest, 2), (&participant, 1)] {
+            let (prefix, session) = (prefix.clone(), SessionRequest::Existing(LeaseId::new(lease)));
+            let request =
+                CampaignRequest { prefix, session, value: Bytes::new(), about: None, wait, keep_place: false };
+            assert_eq!(handle.elections().campaign(identity.clone(), request).await.err(), denied);
+        }
+        assert_eq!(handle.elections().resign(participant, "/a/e/1".into(), revisions[0]).await.err(), denied);
+        let election = Claimable::Mutex { prefix };
+        assert!(handle.locks().wait(&reader, &election, LeaseId::new(2), None, wait).await.unwrap().is_some());
+        assert_eq!(handle.revision(), revisions[1], "nothing was written");
+        drop(handle);
+        node.stop().await.unwrap();
     }
 }

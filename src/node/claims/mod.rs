@@ -21,11 +21,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use model::{Identity, KeyRange, KeyValue, LeaseId, RangeRequest, Rejection, Right, Rights};
-use recipes::{ClaimRecord, ClaimStatus, Claimed, GiveUp, GiveUpExtent};
+use recipes::{ClaimRecord, ClaimStatus, Claimed, GiveUp, GiveUpExtent, contender_key};
 use tokio::time::Instant;
 
 use crate::claims::claim_outcome::Claim;
-use crate::claims::claimable::Claimable;
+use crate::claims::claimable::{Claimable, candidates};
 use crate::claims::waiters::{ClaimState, ClaimToWatch, ClaimWatch, NotifyOn};
 use crate::coordination::client_wait::wait_for_clients;
 use crate::error::{Error, Unavailable};
@@ -105,8 +105,12 @@ impl Locks<'_> {
             .leases()
             .info(lease)
             .is_some_and(|info| !info.owner.is_empty() && info.owner == identity.owner());
+        // The member ends the claim of an owner that loses its rights. A client that never had them only looks.
+        let auth = self.handle.auth().current();
+        let rights = auth.present_rights(identity);
         if let Claimable::Ranked { prefix } = thing {
-            if is_own {
+            let key = contender_key(&candidates(prefix), lease);
+            if is_own && rights.and_then(|rights| rights.may_have_place(prefix, &key)).is_ok() {
                 return Box::pin(self.handle.elections().wait_for_turn(
                     &mut permission,
                     prefix,
@@ -125,7 +129,7 @@ impl Locks<'_> {
         let found = self.look_at_claim(identity, thing, lease, notify_on).await?;
         let Some((claim, mut watched)) = found else { return Ok(None) };
         let news = news(&mut watched, known, deadline);
-        let state = if is_own && !claim.is_held() {
+        let state = if is_own && !claim.is_held() && rights.and_then(rights_to(&claim)).is_ok() {
             self.wait_in_line(&mut permission, &claim, news).await?
         } else {
             let may_read = |rights: &Rights| rights.may_with_key(Right::Read, &claim.record);
