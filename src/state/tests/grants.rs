@@ -314,7 +314,8 @@ fn one_delete_of_a_user_ends_leases_with_a_limited_number_of_keys() {
 #[test]
 fn deleting_the_own_key_of_a_lease_does_not_end_its_keys_in_other_namespaces() {
     let mut rig = secured();
-    let (owner, tenant) = (subject("o", &[Right::Read, Right::Write], "/"), subject("t", &[Right::Write], "/pay/"));
+    let (owner, tenant) =
+        (subject("o", &[Right::Read, Right::Write], "/"), subject("t", &[Right::Read, Right::Write], "/pay/"));
     ok(&mut rig, &owner, acquire(new_session(1)));
     ok(&mut rig, &owner, put_leased("/private/locks/job/1", 1));
     ok(&mut rig, &tenant, delete(LOCK, "/pay/locks/orders0"));
