@@ -610,18 +610,17 @@ async fn a_user_asks_as_much_as_they_may_and_gives_back_all_they_have() {
 
 /// An administrator who requests the release of a lock attaches a key to the holder's lease.
 #[tokio::test]
-async fn a_user_renews_their_own_lease_whatever_others_attach() {
+async fn a_user_renews_their_own_lease_with_a_notice_but_no_other_foreign_key() {
     let member = secured().await;
     let (root, writer) = (log_in(&member, "root").await, log_in(&member, "writer").await);
     let grant = pb::LeaseGrantRequest { id: 77, ttl: 600 };
     member.lease().await.lease_grant(with(Some(&writer), grant)).await.expect("a lease");
     let mut kv = member.kv().await;
-    for (token, key) in [(&writer, "c"), (&root, "y")] {
+    for (token, key) in [(&writer, "c"), (&root, "/y/_notices/4d")] {
         kv.put(with(Some(token), pb::PutRequest { lease: 77, ..put(key, "") })).await.expect("a put");
     }
     assert_eq!(keep_alive(77, member.channel().await, Some(writer.clone())).await, OK);
-    let deletion = pb::DeleteRangeRequest { key: "c".into(), ..Default::default() };
-    kv.delete_range(with(Some(&writer), deletion)).await.expect("a deletion");
+    kv.put(with(Some(&root), pb::PutRequest { lease: 77, ..put("y", "") })).await.expect("a put");
     assert_eq!(keep_alive(77, member.channel().await, Some(writer)).await, NO);
     member.stop().await;
 }
