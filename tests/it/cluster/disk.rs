@@ -56,13 +56,15 @@ async fn k28_writes_go_on_while_most_members_have_room() {
     drop(cluster);
 }
 
-/// K28: a member with a full disk ends, because it cannot keep what it would acknowledge. The others continue. When there is space again, the member
-/// returns with all its data.
+/// K28: a member whose log has no space ends, because it cannot keep what it would acknowledge. The others continue. When there is space again, the
+/// member returns with all its data.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs root to mount a small disk; `make test` runs it"]
 async fn k28_a_member_with_a_full_disk_ends_and_comes_back() {
     let mut cluster = Cluster::prepare(3, 0, &["--snapshot-count", "1000"]).await;
-    let disk = mount(&cluster.members[1].data, 448);
+    // Only the log: if the state has no space either, the member may pause before its log is full.
+    let data = &cluster.members[1].data;
+    let disk = mount(&if Program::chosen() == Program::Etcd { data.clone() } else { data.join("wal") }, 448);
     (0..3).for_each(|number| cluster.start_member(number));
     cluster.leader().await;
     let mut run = Run::of("full disk", cluster).await;
@@ -78,4 +80,34 @@ async fn k28_a_member_with_a_full_disk_ends_and_comes_back() {
     run.progress(50).await;
     run.finish().await;
     drop(disk);
+}
+
+/// K28: a member that cannot flush its state stops accepting entries when its queues are full. The others continue. When there is space again, the
+/// member catches up without a restart.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs root to mount a small disk; `make test` runs it"]
+async fn k28_a_member_whose_state_has_no_space_pauses_and_catches_up() {
+    if Program::chosen() == Program::Etcd {
+        return; // etcd ends in this case.
+    }
+    let mut cluster = Cluster::prepare(3, 0, &[]).await;
+    let disk = mount(&cluster.members[1].data, 448);
+    (0..3).for_each(|number| cluster.start_member(number));
+    cluster.leader().await;
+    disk.fill();
+    let leader = cluster.until("another leader", async || Some(cluster.leader().await).filter(|now| *now != 1)).await;
+    let mut kv = KvClient::new(cluster.channel(leader));
+    // The large values fill both memtables, and half of the log's segment. The small ones fill the queue of 1,024 commits.
+    for (count, bytes) in [(32, 1 << 20), (1_200, 1)] {
+        for _ in 0..count {
+            let put = PutRequest { key: "k".into(), value: vec![0; bytes].into(), ..PutRequest::default() };
+            cluster.until("a write", async || kv.put(put.clone()).await.ok()).await;
+        }
+    }
+    let paused = cluster.until("the member's status", async || cluster.status(1).await).await;
+    assert!(paused.raft_applied_index < 100, "{paused:?}");
+    disk.grow(1024);
+    cluster.agree().await;
+    assert!(!cluster.members[1].has_ended());
+    drop(cluster);
 }
