@@ -1,7 +1,7 @@
 //! Proposals: from a command to a committed and applied answer, with admission and a deadline.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -56,10 +56,10 @@ impl Proposer {
         let (payload, deadline) = self.prepare(Identity::cluster(), command)?;
         #[cfg(seeded_bugs)]
         if model::seeded_bug("expiry by a follower") {
-            let committed = self.answer(self.consensus.propose(payload, deadline)).await?;
+            let committed = self.pending().end(self.consensus.propose(payload, deadline).await)?;
             return Ok((committed.log_id.index, committed.reply.result?));
         }
-        let committed = self.answer(self.consensus.propose_as_leader(term, payload, deadline)).await?;
+        let committed = self.pending().end(self.consensus.propose_as_leader(term, payload, deadline).await)?;
         Ok((committed.log_id.index, committed.reply.result?))
     }
 
@@ -71,7 +71,7 @@ impl Proposer {
     /// As [`Proposer::propose`].
     pub(crate) async fn propose_as_cluster(&self, command: Command) -> Result<(LogIndex, Revision), Error> {
         let (payload, deadline) = self.prepare(Identity::cluster(), command)?;
-        let committed = self.answer(self.consensus.propose(payload, deadline)).await?;
+        let committed = self.pending().end(self.consensus.propose(payload, deadline).await)?;
         committed.reply.result?;
         Ok((committed.log_id.index, committed.reply.revision))
     }
@@ -88,7 +88,7 @@ impl Proposer {
     /// Dropping the future does not withdraw the proposal: it may still be committed.
     pub(crate) async fn propose(&self, identity: Identity, command: Command) -> Result<(Revision, Outcome), Error> {
         let (payload, deadline) = self.prepare(identity, command)?;
-        let committed = self.answer(self.consensus.propose(payload, deadline)).await?;
+        let committed = self.pending().end(self.consensus.propose(payload, deadline).await)?;
         Ok((committed.reply.revision, committed.reply.result?))
     }
 
@@ -102,31 +102,28 @@ impl Proposer {
         Ok((payload, Instant::now() + self.request_timeout))
     }
 
-    async fn answer(
-        &self,
-        proposed: impl Future<Output = Result<Committed, ProposeError>>,
-    ) -> Result<Committed, Unavailable> {
-        let _pending = Pending::new(&self.metrics.proposals_pending);
-        proposed.await.map_err(|error| {
-            self.metrics.proposals_failed.fetch_add(1, Ordering::Relaxed);
+    fn pending(&self) -> Pending<'_> {
+        self.metrics.proposals_pending.fetch_add(1, Ordering::Relaxed);
+        Pending(&self.metrics)
+    }
+}
+
+/// Counts a proposal while its caller waits.
+struct Pending<'a>(&'a Metrics);
+
+impl Pending<'_> {
+    /// Ends the wait, and counts a failure.
+    fn end(self, result: Result<Committed, ProposeError>) -> Result<Committed, Unavailable> {
+        result.map_err(|error| {
+            self.0.proposals_failed.fetch_add(1, Ordering::Relaxed);
             unavailable(error)
         })
     }
 }
 
-/// Counts a proposal while its caller waits.
-struct Pending<'a>(&'a AtomicU64);
-
-impl<'a> Pending<'a> {
-    fn new(count: &'a AtomicU64) -> Self {
-        count.fetch_add(1, Ordering::Relaxed);
-        Self(count)
-    }
-}
-
 impl Drop for Pending<'_> {
     fn drop(&mut self) {
-        self.0.fetch_sub(1, Ordering::Relaxed);
+        self.0.proposals_pending.fetch_sub(1, Ordering::Relaxed);
     }
 }
 

@@ -267,12 +267,13 @@ impl Memtable {
 
     /// The runs up to `at`.
     pub(crate) fn runs(&self, at: Revision) -> impl Iterator<Item = &Run> {
-        self.runs.iter().map(|(_, run)| run).take_while(move |run| run.revision <= at)
+        // The iterator of the vector would look into all its buckets, also if it is empty.
+        (0..).map_while(|place| self.runs.get(place)).take_while(move |run| run.revision <= at)
     }
 
     /// Approximate [weight](DataSize::weight) of the data that the runs have removed from a range.
     pub(crate) fn garbage_within(&self, range: &KeyRange) -> i64 {
-        self.runs.iter().map(|(_, run)| run.garbage_within(range)).sum()
+        self.runs(Revision::new(i64::MAX)).map(|run| run.garbage_within(range)).sum()
     }
 
     fn find_single(&self, key: &Bytes, at: Revision) -> Option<EventRef> {

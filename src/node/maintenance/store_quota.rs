@@ -42,7 +42,7 @@ impl Maintenance<'_> {
         }
         let alarm = no_space(self.handle.context().identity.member);
         if !is_raised(&self.alarms().unwrap_or_default(), alarm) {
-            let raised = self.handle.context().proposer.propose(Identity::cluster(), raise(alarm)).await;
+            let raised = Box::pin(self.handle.context().proposer.propose(Identity::cluster(), raise(alarm))).await;
             match raised {
                 Ok(_) => tracing::warn!(quota, "the quota is used up: writes that take space are refused"),
                 Err(error) => {
