@@ -18,7 +18,7 @@ use crate::claim_place::place_list;
 use crate::claim_record::PLACES_MAX;
 use crate::invalid::{Invalid, check_key};
 use crate::permission::RequiredPermission;
-use crate::{ClaimRecord, ClaimStatus, Contenders, Ledger, Place, Session};
+use crate::{ClaimRecord, ClaimStatus, Contenders, Ledger, Place, ResourceKind, Session};
 
 /// Maximum number of names under which a session holds one claim.
 pub const HOLDS_MAX: usize = 256;
@@ -194,11 +194,13 @@ impl Claim {
         if other_permits || (self.record.is_some() && known.keys != self.keys()) {
             return Ok(ClaimOutcome::OtherClaim);
         }
+        ledger.permit_to_take_part(&record.key)?;
         let mut claim = None;
         for place in &self.places {
             let Some(kv) = ledger.get(&place.key(lease))?.filter(|kv| kv.lease == record.lease) else {
                 return Ok(ClaimOutcome::Broken);
             };
+            ledger.permit_claim(&kv.key, || kv.lease == lease && kind_of(place).admits(&kv.key))?;
             let status = place.status(ledger, kv.create_revision, &kv.key)?;
             worse(&mut claim, (status, place, kv.create_revision));
         }
@@ -235,6 +237,7 @@ impl Claim {
         let mut worst = None;
         for place in &self.places {
             let key = place.key(lease);
+            ledger.permit_claim(&key, || kind_of(place).admits(&key))?;
             if ledger.get(&key)?.is_some() {
                 return Ok(ClaimOutcome::OtherClaim);
             }
@@ -312,6 +315,15 @@ impl Claim {
 
     fn hold(&self) -> &str {
         std::str::from_utf8(&self.hold).unwrap_or_default()
+    }
+}
+
+/// The kind of resource that has such places.
+const fn kind_of(place: &Place) -> ResourceKind {
+    match place {
+        Place::Mutex { .. } => ResourceKind::Locks,
+        Place::Writer { .. } | Place::Reader { .. } => ResourceKind::RwLocks,
+        Place::Permits { .. } => ResourceKind::Semaphores,
     }
 }
 

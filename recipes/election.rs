@@ -19,7 +19,7 @@ use crate::claim::first_of;
 use crate::invalid::{Invalid, check_key};
 use crate::permission::{Owner, RequiredPermission};
 use crate::sync::write;
-use crate::{ClaimOutcome, ClaimStatus, Claimed, Ledger, Place, Session, contender_key};
+use crate::{ClaimOutcome, ClaimStatus, Claimed, Ledger, Place, ResourceKind, Session, contender_key};
 
 /// Makes a session a candidate, or changes the value of its candidacy.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -109,6 +109,8 @@ impl Campaign {
         let (lease, place) = (self.session.lease(), self.place());
         let key = place.key(lease);
         let present = ledger.get(&key)?;
+        let is_own = present.as_ref().is_none_or(|candidacy| candidacy.lease == lease);
+        ledger.permit_claim(&key, || is_own && ResourceKind::Elections.admits(&key))?;
         let is_settled = match &present {
             Some(candidacy) => (is_known(candidacy) || self.about.is_none()) && self.has_value(candidacy, ledger)?,
             None => false,

@@ -6,6 +6,7 @@
 //! - If a place was taken together with a new session, only the session is stored. A repeated request then requests the
 //!   place for that session, and gets its present state. This is safe to repeat, like every command whose outcome is
 //!   not stored.
+//! - A new user does not get the outcomes of a deleted one with the same name.
 //! - Records expire with a lease that they share with others of the same time. The oldest record is deleted when there
 //!   are more than [`RECORDS_MAX`].
 //!
@@ -127,8 +128,8 @@ impl Idempotent {
             ledger.permit_to_take_part(&record.key)?;
         }
         let known = self.known(ledger)?;
-        // Another client wrote a value that is no record, so it does not concern this request.
-        if let Some((fingerprint, stored)) = known.as_ref().and_then(parse) {
+        let user_added = ledger.user_added();
+        if let Some((fingerprint, stored)) = known.as_ref().and_then(|record| parse(record, user_added)) {
             let fits = self.command.as_deref().is_none_or(|command| fits(command, &stored));
             if fingerprint != self.fingerprint || !fits {
                 return Ok(IdempotentOutcome::Reused);
@@ -163,7 +164,7 @@ impl Idempotent {
                 if !is_lease_there {
                     ledger.grant_lease(self.lease, self.ttl, None);
                 }
-                ledger.put(self.record.clone(), self.write(&stored), self.lease)?;
+                ledger.put(self.record.clone(), self.write(user_added, &stored), self.lease)?;
                 match oldest.filter(|oldest| !ledger.has_written(oldest)) {
                     Some(oldest) => ledger.delete(&oldest),
                     None => Ok(()),
@@ -182,9 +183,10 @@ impl Idempotent {
         })
     }
 
-    fn write(&self, stored: &StoredOutcome) -> Bytes {
+    fn write(&self, user_added: u64, stored: &StoredOutcome) -> Bytes {
         let mut record = BytesMut::new();
         RECORD_FORM.put(&mut record);
+        user_added.put(&mut record);
         self.fingerprint.put(&mut record);
         stored.put(&mut record);
         record.freeze()
@@ -211,14 +213,15 @@ pub fn was_answered<L: Ledger>(ledger: &mut L, encoded: &Bytes) -> Result<bool, 
     if once.command.as_deref().is_some_and(|command| opened_beside(command).is_some()) {
         return Ok(false);
     }
-    Ok(once.known(ledger)?.as_ref().and_then(parse).is_some())
+    Ok(once.known(ledger)?.is_some_and(|record| parse(&record, ledger.user_added()).is_some()))
 }
 
-/// Fingerprint and outcome in the value of a record.
-fn parse(record: &KeyValue) -> Option<([u8; 16], StoredOutcome)> {
+/// Fingerprint and outcome in the value of a record. `None` for the record of a deleted user, and for other values that
+/// clients have written: they do not concern the request.
+fn parse(record: &KeyValue, user_added: u64) -> Option<([u8; 16], StoredOutcome)> {
     let mut value = record.value.clone();
     let from = &mut value;
-    if u8::get(from).ok()? != RECORD_FORM {
+    if u8::get(from).ok()? != RECORD_FORM || u64::get(from).ok()? != user_added {
         return None;
     }
     let found = (Wire::get(from).ok()?, Wire::get(from).ok()?);

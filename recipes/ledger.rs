@@ -64,6 +64,21 @@ pub trait Ledger {
     /// The refusal; pass it on.
     fn permit_to_take_part(&self, key: &[u8]) -> Result<(), Self::Fault>;
 
+    /// Refuses a client that may not have a claim with this key, also if the command writes nothing. etcd's API lets a
+    /// client name any key as a claim. So the right to take part suffices only if `is_claim` agrees.
+    ///
+    /// # Errors
+    ///
+    /// The refusal; pass it on.
+    fn permit_claim(&self, _key: &[u8], _is_claim: impl FnOnce() -> bool) -> Result<(), Self::Fault> {
+        Ok(())
+    }
+
+    /// A number that tells the proposing user from deleted users with the same name; zero for other proposers.
+    fn user_added(&self) -> u64 {
+        0
+    }
+
     /// The TTL in seconds with which a lease was granted; `None` if the lease does not exist.
     fn lease_ttl(&self, id: LeaseId) -> Option<i64>;
 

@@ -48,6 +48,8 @@ impl Release {
         let Some(claim) = ledger.get(&self.key)? else {
             return Ok(ReleaseOutcome::NotHeld);
         };
+        // Only claims have tokens. Other keys, such as barriers, need no lease.
+        ledger.permit_claim(&self.key, || self.token.is_none() || claim.lease.is_some())?;
         let current = claim.create_revision;
         if self.token.is_some_and(|token| token != current) {
             return Ok(ReleaseOutcome::Stale { current });

@@ -91,6 +91,13 @@ impl ResourceKind {
         matches!(self, Self::Locks | Self::RwLocks | Self::Semaphores | Self::LockSets | Self::Elections)
     }
 
+    /// Whether a claim of this kind can have this key: it is below a resource of the kind, or in no folder of recipes.
+    pub(crate) fn admits(self, key: &[u8]) -> bool {
+        let name =
+            namespace_of(key).and_then(|(_, rest)| rest.strip_prefix(self.folder().as_bytes())?.strip_prefix(b"/"));
+        name.map_or_else(|| !is_managed(key), |name| name.contains(&b'/'))
+    }
+
     /// Prefix of the keys that name a namespace's resources of this kind. `None` in namespace `-`, where names have no
     /// common prefix.
     #[must_use]

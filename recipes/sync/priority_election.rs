@@ -191,6 +191,7 @@ impl Nominate {
 
     pub(crate) fn apply<L: Ledger>(&self, ledger: &mut L) -> Result<NominateOutcome, L::Fault> {
         let (key, lease) = (self.key(), self.session.lease());
+        ledger.permit_to_take_part(&key)?;
         let mut keys = ledger.range(&self.prefix)?;
         let before = keys.iter().position(|kv| kv.key == key).map(|at| keys.swap_remove(at));
         let is_new = before.is_none();

@@ -17,10 +17,8 @@ use tonic::Status;
 use crate::connection::request_memory::MemoryShare;
 use crate::error::too_many_requests;
 use crate::gateway;
-use crate::large_messages::LargeMessages;
-
-/// Length of a message's prefix: one byte for compression, four for the length.
-const PREFIX_BYTES: usize = 5;
+use crate::grpc::PREFIX_BYTES;
+use crate::large_messages::{LargeAnswer, LargeMessages};
 
 /// The body of a call from a connection or from the JSON gateway. Both have the same type, so that the services are
 /// compiled once.
@@ -128,14 +126,18 @@ impl Messages {
 pub(crate) struct Outbound<B> {
     body: B,
     sent: Counter,
+    /// Whether the next frame is that of a [`LargeAnswer`].
+    is_large: bool,
     large: Option<LargeMessages>,
 }
 
 impl<B> Outbound<B> {
     /// Adds the bytes of the response to `sent`.
     pub(crate) fn of(response: Response<B>, sent: Counter) -> Response<Self> {
-        let large = response.extensions().get().cloned();
-        response.map(|body| Self { body, sent, large })
+        let is_large = response.extensions().get::<LargeAnswer>().is_some();
+        // The gateway takes its lines itself.
+        let large = response.extensions().get::<LargeMessages>().filter(|large| !large.are_json()).cloned();
+        response.map(|body| Self { body, sent, is_large, large })
     }
 }
 
@@ -144,9 +146,16 @@ impl<B: Body<Data = Bytes> + Unpin> Body for Outbound<B> {
     type Error = B::Error;
 
     fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, B::Error>>> {
-        let is_large = self.large.as_ref().is_some_and(LargeMessages::take);
+        let is_large = std::mem::take(&mut self.is_large);
         let mut poll = || Pin::new(&mut self.body).poll_frame(cx);
-        let frame = ready!(if is_large { beside_other_tasks(poll) } else { poll() });
+        let polled = if is_large { beside_other_tasks(poll) } else { poll() };
+        let frame = match polled {
+            Poll::Ready(frame) => frame,
+            Poll::Pending => match self.large.as_ref().and_then(LargeMessages::take) {
+                Some(encoded) => Some(Ok(Frame::data(encoded))),
+                None => return Poll::Pending,
+            },
+        };
         if let Some(Ok(frame)) = &frame
             && let Some(data) = frame.data_ref()
         {

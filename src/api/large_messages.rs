@@ -1,39 +1,219 @@
 //! Large gRPC messages in responses. Their encoding and compression can take seconds, in which the thread would serve no
-//! other request. So they are announced to the body, which does this work beside the other tasks.
+//! other request. And one write can give such a message to thousands of streams.
+//!
+//! So a stream does not pass a large message to tonic, which would encode it at once, and keep its buffer until the
+//! stream ends. A task encodes it within the memory of the client's address and at the pace of its user, and the body
+//! of the response takes the result. It is a separate task, because the stream of a client that does not read is not
+//! polled, and would keep its turn.
 
+use std::collections::VecDeque;
+use std::future::poll_fn;
+use std::marker::PhantomData;
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::{Context, Poll, Waker};
 
+use bytes::Bytes;
+use http_body::Body;
+use node::beside_other_tasks;
+use parking_lot::Mutex;
 use prost::Message;
-use tokio::task::yield_now;
-use tonic::Response;
+use tokio_util::task::AbortOnDropHandle;
+use tonic::codec::{CompressionEncoding, EncodeBody, EncodeBuf, Encoder};
+use tonic::{Extensions, Response, Status};
 
-/// Size in bytes from which a message is large. Encoding it takes about a millisecond.
-const LARGE_BYTES: usize = 1024 * 1024;
+use crate::connection::response_memory::ResponseMemory;
+use crate::gateway::JsonLines;
+use crate::user_pace::Pace;
 
-/// Whether the next message of a response is large. The response has it as an extension.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct LargeMessages(Arc<AtomicBool>);
+/// Size in bytes from which a message of a stream is large.
+const LARGE_BYTES: usize = 32 * 1024;
+
+/// Number of events from which a message is large, whatever its size. Events take much longer in JSON.
+const MANY_EVENTS: usize = 500;
+const MANY_EVENTS_IN_JSON: usize = 50;
+
+/// Size in bytes from which a message is encoded beside the other tasks. Encoding it takes about a millisecond.
+const LONG_ENCODING_BYTES: usize = 1024 * 1024;
+
+/// Marks a response whose only message takes long to encode, in its extensions.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct LargeAnswer;
+
+/// The way of large messages from a stream to the body of its response, which has it as an extension.
+#[derive(Clone, Debug)]
+pub(crate) struct LargeMessages(Arc<Shared>);
+
+#[derive(Debug)]
+struct Shared {
+    memory: ResponseMemory,
+    pace: Mutex<Arc<Pace>>,
+    compression: Option<CompressionEncoding>,
+    /// The translation, if the stream is one of the gateway.
+    json: Option<JsonLines>,
+    /// Whether `encoded` waits for the body. With it, a stream of small messages takes no lock.
+    is_ready: AtomicBool,
+    encoded: Mutex<Bytes>,
+}
+
+/// Encodes messages for tonic, which frames and compresses them.
+struct Protobuf<M>(PhantomData<M>);
+
+impl LargeAnswer {
+    /// Marks the response if its message is large.
+    pub(crate) fn mark(response: &mut Response<impl Message>) {
+        if response.get_ref().encoded_len() >= LONG_ENCODING_BYTES {
+            response.extensions_mut().insert(Self);
+        }
+    }
+}
 
 impl LargeMessages {
-    /// Announces the only message of a response if it is large.
-    pub(crate) fn announce_only(response: &mut Response<impl Message>) {
-        if response.get_ref().encoded_len() >= LARGE_BYTES {
-            response.extensions_mut().insert(Self(Arc::new(AtomicBool::new(true))));
-        }
+    /// The way for the answers to a request with these extensions.
+    pub(crate) fn new(extensions: &Extensions, compression: Option<CompressionEncoding>, pace: Arc<Pace>) -> Self {
+        Self(Arc::new(Shared {
+            memory: extensions.get::<ResponseMemory>().cloned().unwrap_or_default(),
+            pace: Mutex::new(pace),
+            compression,
+            json: extensions.get::<JsonLines>().cloned(),
+            is_ready: AtomicBool::new(false),
+            encoded: Mutex::default(),
+        }))
     }
 
-    /// Announces the next message of a stream if it is large.
-    pub(crate) async fn announce(&self, message: &impl Message) {
-        if message.encoded_len() >= LARGE_BYTES {
-            self.0.store(true, Ordering::Relaxed);
-            // The body takes the message only when it is polled again.
-            yield_now().await;
-        }
+    /// Sets the pace of a stream that has identified its user.
+    pub(crate) fn set_pace(&self, pace: Arc<Pace>) {
+        *self.0.pace.lock() = pace;
     }
 
-    /// Whether the next message is large. The one after it is announced separately.
-    pub(crate) fn take(&self) -> bool {
-        self.0.load(Ordering::Relaxed) && self.0.swap(false, Ordering::Relaxed)
+    /// Whether a message has to take this way.
+    pub(crate) fn is_large(message: &impl Message) -> bool {
+        message.encoded_len() >= LARGE_BYTES
+    }
+
+    /// Whether a message with this number of events has to take this way.
+    pub(crate) fn are_many(&self, events: usize) -> bool {
+        events >= if self.are_json() { MANY_EVENTS_IN_JSON } else { MANY_EVENTS }
+    }
+
+    /// Whether the messages become lines of JSON instead of frames of gRPC.
+    pub(crate) fn are_json(&self) -> bool {
+        self.0.json.is_some()
+    }
+
+    /// Sends the messages of `make`, which runs when it is their turn. Returns their number when the body has them.
+    ///
+    /// # Errors
+    ///
+    /// `Internal`: they cannot be encoded.
+    pub(crate) async fn send<M: Message + 'static>(
+        &self,
+        make: impl FnOnce() -> VecDeque<M> + Send + 'static,
+    ) -> Result<usize, Status> {
+        let (shared, pace) = (Arc::clone(&self.0), Arc::clone(&self.0.pace.lock()));
+        let encoding = AbortOnDropHandle::new(tokio::spawn(async move {
+            let turn = shared.memory.turn_of_large().await;
+            let (count, encoded) = pace.run_large(async { shared.encode(make()).await }).await?;
+            Ok::<_, Status>((count, turn.admit(encoded).await))
+        }));
+        let (count, encoded) = encoding.await.map_err(|_| Status::internal("a message was not encoded"))??;
+        *self.0.encoded.lock() = encoded;
+        self.0.is_ready.store(true, Ordering::Relaxed);
+        // This needs no waker: the body that polls this future takes the bytes, and is then polled again.
+        poll_fn(|_| if self.0.is_ready.load(Ordering::Relaxed) { Poll::Pending } else { Poll::Ready(()) }).await;
+        Ok(count)
+    }
+
+    /// The encoded messages that wait. A body asks whenever tonic is pending: then it has all earlier messages.
+    pub(crate) fn take(&self) -> Option<Bytes> {
+        let is_ready = self.0.is_ready.load(Ordering::Relaxed) && self.0.is_ready.swap(false, Ordering::Relaxed);
+        is_ready.then(|| std::mem::take(&mut *self.0.encoded.lock()))
+    }
+}
+
+impl Shared {
+    /// The number of the messages, and their bytes for the client.
+    async fn encode<M: Message>(&self, messages: VecDeque<M>) -> Result<(usize, Bytes), Status> {
+        let mut parts = Vec::new();
+        for message in messages {
+            parts.push(match &self.json {
+                Some(json) => json.of_frame(frame(message, None)?).await?,
+                None => frame(message, self.compression)?,
+            });
+        }
+        Ok((parts.len(), if let [only] = &parts[..] { only.clone() } else { parts.concat().into() }))
+    }
+}
+
+/// A message as gRPC sends it.
+fn frame<M: Message>(message: M, compression: Option<CompressionEncoding>) -> Result<Bytes, Status> {
+    let is_long = message.encoded_len() >= LONG_ENCODING_BYTES;
+    let encode = || {
+        let source = futures::stream::iter([Ok(message)]);
+        let body = pin!(EncodeBody::new_client(Protobuf::<M>(PhantomData), source, compression, None));
+        let Poll::Ready(Some(frame)) = body.poll_frame(&mut Context::from_waker(Waker::noop())) else {
+            unreachable!("the source has a message")
+        };
+        Ok(frame?.into_data().expect("the body of a client has no trailers"))
+    };
+    if is_long { beside_other_tasks(encode) } else { encode() }
+}
+
+impl<M: Message> Encoder for Protobuf<M> {
+    type Item = M;
+    type Error = Status;
+
+    fn encode(&mut self, message: M, buffer: &mut EncodeBuf<'_>) -> Result<(), Status> {
+        buffer.reserve(message.encoded_len());
+        message.encode(buffer).map_err(|error| Status::internal(error.to_string()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::AtomicUsize;
+    use std::time::Duration;
+
+    use futures::FutureExt;
+    use tokio::time::timeout;
+
+    use super::*;
+    use crate::user_pace::Paces;
+
+    /// The time is paused, so a timeout ends only when all tasks wait.
+    #[tokio::test(start_paused = true)]
+    async fn messages_are_made_only_as_fast_as_their_address_reads() {
+        let (paces, made) = (Paces::default(), Arc::new(AtomicUsize::new(0)));
+        let address = || {
+            let mut extensions = Extensions::new();
+            extensions.insert(ResponseMemory::new(3 * LARGE_BYTES));
+            extensions
+        };
+        // The bytes of a new stream, as its body takes them.
+        let stream = |address: &Extensions| {
+            let (large, made) = (LargeMessages::new(address, None, paces.of("user")), Arc::clone(&made));
+            tokio::spawn(async move {
+                let mut sending = pin!(large.send(move || {
+                    made.fetch_add(1, Ordering::Relaxed);
+                    VecDeque::from([vec![7_u8; LARGE_BYTES]])
+                }));
+                poll_fn(|cx| {
+                    assert!(sending.poll_unpin(cx).is_pending());
+                    large.take().map_or(Poll::Pending, Poll::Ready)
+                })
+                .await
+            })
+        };
+        let (slow, patience) = (address(), Duration::from_secs(60));
+        let unread = stream(&slow).await.unwrap();
+        let mut waiting: Vec<_> = (0..10).map(|_| stream(&slow)).collect();
+        assert!(timeout(patience, futures::future::select_all(&mut waiting)).await.is_err());
+        assert_eq!(made.load(Ordering::Relaxed), 2);
+        assert_eq!(timeout(patience, stream(&address())).await.expect("another address").unwrap(), unread);
+        drop(unread);
+        let read = waiting.into_iter().map(async |stream| stream.await.unwrap().len());
+        let lengths = timeout(patience, futures::future::join_all(read)).await.expect("no stream is left out");
+        assert!(lengths.iter().all(|length| *length > LARGE_BYTES));
     }
 }

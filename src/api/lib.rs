@@ -24,6 +24,7 @@ mod large_messages;
 mod request_router;
 mod traces;
 mod traffic;
+mod user_pace;
 mod user_rates;
 
 mod calls;
@@ -55,5 +56,6 @@ pub use server::{Port, RestRoutes, Server};
 pub use signing_keys::{ALGORITHM as FENCING_ALGORITHM, FencingKeyError, FencingKeys, PublicKey};
 pub use socket::Socket;
 pub use traces::{TraceOptions, Traces};
+pub use user_pace::{Pace, Paces};
 pub use user_rates::UserRates;
 pub use version::SERVER as ETCD_VERSION;

@@ -24,6 +24,7 @@ use crate::process;
 use crate::request_router::RequestRouter;
 use crate::served_apis::ServedApis;
 use crate::socket::Socket;
+use crate::user_pace::Paces;
 use crate::user_rates::UserRates;
 
 /// Open files that the store, the log and their maintenance need beside the connections, as in etcd.
@@ -40,8 +41,8 @@ pub struct Port {
     pub apis: ServedApis,
 }
 
-/// Builds the routes of the REST API. They share the rate limits of users and the metrics with gRPC.
-pub type RestRoutes = fn(Handle, Draining, UserRates, Requests, &Options) -> Router;
+/// Builds the routes of the REST API. They share the rate limits and paces of users, and the metrics with gRPC.
+pub type RestRoutes = fn(Handle, Draining, UserRates, Paces, Requests, &Options) -> Router;
 
 /// Serves the clients of one member. Cheap to clone; all clones share the limits.
 #[derive(Clone, Debug)]
@@ -60,15 +61,14 @@ impl Server {
         let draining = Draining::new(draining);
         let metrics = Arc::new(Metrics::new(handle.clone(), options.audit.as_ref()));
         let user_rates = UserRates::new(options.requests_per_second_per_user);
-        let (calls, bytes_max) = (metrics.calls.clone(), options.message_bytes_max);
-        let (rates, access_tokens) = (user_rates.clone(), options.access_tokens.clone());
-        let versions = metrics.client_versions.clone();
+        let (rates, paces) = (user_rates.clone(), Paces::default());
+        let (calls, versions) = (metrics.calls.clone(), metrics.client_versions.clone());
         let context =
-            ServiceContext::new(handle.clone(), calls, versions, draining.clone(), bytes_max, rates, access_tokens);
+            ServiceContext::new(handle.clone(), calls, versions, draining.clone(), rates, paces.clone(), &options);
         let services = Arc::new(Services::new(context));
         let (traffic, requests) = (metrics.traffic.clone(), metrics.requests.clone());
         let monitoring = ops::router(handle.clone(), metrics);
-        let rest = rest(handle.clone(), draining.clone(), user_rates, requests, &options);
+        let rest = rest(handle.clone(), draining.clone(), user_rates, paces, requests, &options);
         let mut http = monitoring.clone().merge(rest);
         if options.serves_gateway {
             http = http.merge(gateway::router(

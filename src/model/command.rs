@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use crate::grant::DIGEST_DIGITS;
 use crate::{
     AlarmChange, AuthCommand, ClusterNote, DeleteRequest, Grant, LeaseId, Level, PutRequest, Revision, SetQuota,
     TxnRequest,
@@ -125,10 +126,26 @@ impl Identity {
         Self { user: name, auth_revision: 0, grant: Some(grant) }
     }
 
-    /// Its name as the owner of leases and stored answers. A subject has a mark, because a user can have the same name.
+    /// Its name as the owner of stored answers. A subject has a mark, because a user can have the same name.
     #[must_use]
     pub fn owner(&self) -> Cow<'_, str> {
         if self.grant.is_some() { format!("\0{}", self.user).into() } else { Cow::Borrowed(&self.user) }
+    }
+
+    /// Its name as the owner of a lease that it grants. For a subject, a hash of the token's rights follows.
+    #[must_use]
+    pub fn lease_owner(&self) -> Cow<'_, str> {
+        match &self.grant {
+            Some(grant) => format!("{}{}", self.owner(), grant.digest()).into(),
+            None => self.owner(),
+        }
+    }
+
+    /// Whether `lease_owner` is this user, or this subject with any rights.
+    #[must_use]
+    pub fn owns(&self, lease_owner: &str) -> bool {
+        let digits = if self.grant.is_some() { DIGEST_DIGITS } else { 0 };
+        lease_owner.strip_prefix(&*self.owner()).is_some_and(|digest| digest.len() == digits)
     }
 
     /// Whether it is the cluster itself.

@@ -6,10 +6,11 @@
 //! part  = rights:u8 shared:u8 length:u16 octets      keys that begin with: `shared` bytes of the part before, and the octets
 //! ```
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use sha2::{Digest, Sha256};
 
 use crate::{CodecError, KeyRange, RightSet, Rights, Wire};
 
@@ -19,11 +20,15 @@ const GRANT_BYTES_MAX: usize = 8192;
 /// Maximum length of a part's prefix in bytes.
 const PREFIX_BYTES_MAX: usize = 4096;
 
+/// Length of [`Grant::digest`].
+pub(crate) const DIGEST_DIGITS: usize = 32;
+
 /// Rights with their binary form.
 #[derive(Clone, Debug)]
 pub struct Grant {
     rights: Rights,
     encoded: Bytes,
+    digest: OnceLock<String>,
     /// End of the token. Log entries do not contain it.
     end: Option<TokenEnd>,
 }
@@ -49,7 +54,7 @@ impl Grant {
     /// All rights to all keys.
     #[must_use]
     pub fn everything() -> Self {
-        Self { rights: Rights::all().clone(), encoded: Bytes::from_static(&[1]), end: None }
+        Self::of(Rights::all().clone(), Bytes::from_static(&[1]))
     }
 
     /// Rights to the keys that begin with each prefix; `None` if their binary form is too large.
@@ -69,7 +74,11 @@ impl Grant {
             out.put_slice(rest);
             before = prefix;
         }
-        (out.len() <= GRANT_BYTES_MAX).then(|| Self { rights: rights(&parts), encoded: out.freeze(), end: None })
+        (out.len() <= GRANT_BYTES_MAX).then(|| Self::of(rights(&parts), out.freeze()))
+    }
+
+    const fn of(rights: Rights, encoded: Bytes) -> Self {
+        Self { rights, encoded, digest: OnceLock::new(), end: None }
     }
 
     /// The same rights, until the token expires, in milliseconds since 1970, or is withdrawn.
@@ -89,6 +98,11 @@ impl Grant {
     #[must_use]
     pub const fn rights(&self) -> &Rights {
         &self.rights
+    }
+
+    /// A hash of the binary form, in hexadecimal.
+    pub(crate) fn digest(&self) -> &str {
+        self.digest.get_or_init(|| format!("{:x}", Sha256::digest(&self.encoded))[..DIGEST_DIGITS].to_owned())
     }
 
     pub(crate) const fn encoded(&self) -> &Bytes {
@@ -116,7 +130,7 @@ impl Grant {
             let prefix = [before, &from.split_to(length)].concat();
             parts.push((rights, prefix.into()));
         }
-        Ok(Self { rights: rights(&parts), encoded, end: None })
+        Ok(Self::of(rights(&parts), encoded))
     }
 }
 

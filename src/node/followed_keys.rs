@@ -3,8 +3,11 @@
 
 use std::collections::BTreeMap;
 
+use bytes::Bytes;
 use parking_lot::Mutex;
+use tokio::sync::OwnedSemaphorePermit;
 
+use crate::keyed_semaphore::KeyedSemaphore;
 use crate::memory_budget::{MemoryBudget, MemoryReservation};
 
 /// Maximum size of these keys and their values in bytes. Above it, a user cannot follow further keys.
@@ -14,12 +17,25 @@ const BYTES_MAX: usize = if cfg!(test) { 1024 * 1024 } else { 256 * 1024 * 1024 
 pub(crate) const KEY_BYTES: usize = 200;
 
 /// Memory budgets of the users that follow keys.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct FollowedKeys {
     users: Mutex<BTreeMap<String, MemoryBudget>>,
+    long_reads: KeyedSemaphore,
+}
+
+impl Default for FollowedKeys {
+    fn default() -> Self {
+        Self { users: Mutex::default(), long_reads: KeyedSemaphore::new(1) }
+    }
 }
 
 impl FollowedKeys {
+    /// Waits until no other follower of a user reads many keys. Keys count only after they are read, so concurrent reads would pass the limit.
+    pub(crate) async fn turn(&self, user: &str) -> OwnedSemaphorePermit {
+        let turns = self.long_reads.of(&Bytes::copy_from_slice(user.as_bytes()));
+        turns.acquire_owned().await.expect("the semaphore is never closed")
+    }
+
     /// Returns an empty reservation for one stream or request of a user.
     pub(crate) fn reservation(&self, user: &str) -> MemoryReservation {
         let mut users = self.users.lock();

@@ -381,6 +381,12 @@ impl Handle {
         if size < request_size::LONG && !request_size::scans_garbage(&self.context().reader, &command) {
             return self.context().proposer.propose(identity, command).await;
         }
+        // On the heap, so that the futures of all other writes stay small.
+        Box::pin(self.propose_long(identity, command)).await
+    }
+
+    /// Proposes a long write when it is the turn of its user.
+    async fn propose_long(&self, identity: Identity, command: Command) -> Result<(Revision, Outcome), Error> {
         let turn = async {
             let turn = self.inner.long_writes.acquire(&identity.user).await;
             if !self.is_root(&identity) {
@@ -457,16 +463,15 @@ impl Handle {
         })
     }
 
-    /// Runs a long read, which delays only other long reads.
+    /// Runs a long read, which delays only other long reads. Dropping the future ends it.
     pub(crate) async fn read_aside<T: Send + 'static>(
         &self,
         identity: &Identity,
         read: impl FnOnce(&Reader) -> Result<T, ReadError> + Send + 'static,
     ) -> Result<T, Error> {
         let permit = self.inner.long_reads.acquire(&identity.user).await?;
-        let reader = self.context().reader.clone();
+        let (reader, _caller) = self.context().reader.for_caller();
         let read = move || {
-            // The read continues after its client has hung up, and keeps its permit until the end.
             let _permit = permit;
             read(&reader)
         };

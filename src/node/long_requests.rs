@@ -80,6 +80,13 @@ pub(crate) async fn wait_for_store(reader: &Reader) {
     }
 }
 
+/// Waits until no flush is in progress.
+pub(crate) async fn wait_for_flush(reader: Reader) {
+    while reader.is_flushing() {
+        tokio::time::sleep(CHECK_INTERVAL).await;
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use futures::FutureExt;
@@ -136,6 +143,29 @@ mod tests {
         assert!(txn(KeyRange::prefix("k".into())).is_none());
         txn(KeyRange::Single("k".into())).expect("it does not wait").unwrap();
         drop((taken, stream, handle));
+        node.stop().await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn a_long_read_ends_when_its_caller_is_gone() {
+        let directory = tempfile::tempdir().unwrap();
+        let node = testing::start(directory.path().join("a")).await;
+        let ((begin, begun), (go_on, may_go_on)) = (oneshot::channel(), oneshot::channel());
+        let (end, ended) = oneshot::channel();
+        let read = move |reader: &Reader| {
+            let all = RangeRequest::new(KeyRange::prefix("".into()));
+            begin.send(reader.range(&all).is_ok()).unwrap();
+            may_go_on.blocking_recv().unwrap();
+            end.send(reader.range(&all).is_ok()).unwrap();
+            Ok(())
+        };
+        let handle = node.handle();
+        let caller = tokio::spawn(async move { handle.read_aside(&Identity::default(), read).await });
+        assert!(begun.await.unwrap());
+        caller.abort();
+        assert!(caller.await.unwrap_err().is_cancelled());
+        go_on.send(()).unwrap();
+        assert!(!ended.await.unwrap());
         node.stop().await.unwrap();
     }
 

@@ -13,8 +13,8 @@ use crate::error::Error;
 /// Size from which a write is long: about a millisecond.
 pub(crate) const LONG: i64 = if cfg!(test) { 3 } else { 1_000 };
 
-/// Maximum size of one write, and of the data on one lease, for users other than root.
-const SIZE_MAX: i64 = if cfg!(test) { 10 } else { 250_000 };
+/// Maximum size of one write, and of the data on one lease, for users other than root. A slow machine deletes as many keys in half a second.
+const SIZE_MAX: i64 = if cfg!(test) { 10 } else { 100_000 };
 
 /// Maximum data in the ranges of one write, and on one lease, for all users, in KiB. Each member holds in memory what a write deletes.
 const KIB_MAX: i64 = if cfg!(test) { 20 } else { 2 * 1024 * 1024 };
@@ -30,6 +30,9 @@ pub(crate) const ANSWER_BYTES_MAX: usize = 256 * 1024 * 1024;
 
 /// Number of ranges that a transaction may count in any data. Each count reads up to 8 MiB at the edges of its range.
 const COUNTS_MAX: usize = if cfg!(test) { 2 } else { 32 };
+
+/// Size in KiB of the data in which a transaction may count any number of ranges.
+const COUNTED_KIB_MAX: i64 = if cfg!(test) { 10 } else { 250_000 };
 
 /// Maximum [steps] of a transaction of a user other than root, as a multiple of `--max-txn-ops`.
 const STEPS_PER_OPERATION: usize = 10;
@@ -70,7 +73,7 @@ pub(crate) fn admit_counts(reader: &Reader, txn: &TxnRequest, is_root: impl Fn()
         Some(end) => KeyRange::Span { start, end },
         None => KeyRange::From(start),
     };
-    if reader.size_within(&all).kib > SIZE_MAX { Err(Rejection::RequestTooLarge) } else { Ok(()) }
+    if reader.size_within(&all).kib > COUNTED_KIB_MAX { Err(Rejection::RequestTooLarge) } else { Ok(()) }
 }
 
 fn find_counts<'t>(txn: &'t TxnRequest, counted: &mut Vec<&'t KeyRange>) {
@@ -132,7 +135,7 @@ pub(crate) fn has_few_keys(reader: &Reader, range: &KeyRange) -> bool {
 }
 
 fn is_too_large(data: DataSize, is_root: impl Fn() -> bool) -> bool {
-    data.kib > KIB_MAX || ((data.weight() > SIZE_MAX || data.kib > DataSize::USER_KIB_MAX) && !is_root())
+    data.kib > KIB_MAX || (data.weight() > SIZE_MAX && !is_root())
 }
 
 /// Approximate amount of data that a command reads or deletes in ranges.

@@ -50,7 +50,7 @@ mod site;
 
 use std::sync::Arc;
 
-use api::{Draining, Options, RefusedPage, Requests, UserRates};
+use api::{Draining, Options, Paces, RefusedPage, Requests, UserRates};
 use axum::Router;
 use axum::extract::{Request, State};
 use axum::middleware::{Next, from_fn_with_state};
@@ -72,7 +72,6 @@ use middleware::namespace_quota;
 use middleware::quota_usage::QuotaUsage;
 use middleware::stream_ticket;
 use middleware::tickets::Tickets;
-use middleware::user_pace::Paces;
 use middleware::{audit, authentication, metrics, pacing, rate_limit};
 use problem::{Kind, Problem, pages as problem_pages};
 use rendering::Rendering;
@@ -85,6 +84,7 @@ pub fn router(
     handle: Handle,
     draining: Draining,
     user_rates: UserRates,
+    paces: Paces,
     requests: Requests,
     options: &Options,
 ) -> Router {
@@ -106,7 +106,7 @@ pub fn router(
         lists,
         jobs: JobPool::default(),
         rendering: Rendering::default(),
-        paces: Paces::default(),
+        paces,
     };
     let rest = Rest { handle, shared: Arc::new(shared) };
     site::routes()

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::Deref;
 use std::sync::Arc;
 
-use api::{AccessTokens, Draining, FencingKeys, Requests, UserRates};
+use api::{AccessTokens, Draining, FencingKeys, Paces, Requests, UserRates};
 use bytes::Bytes;
 use model::{Identity, KeyRange, KeyValue, RangeRequest, RangeResponse, Revision};
 use node::{Error, Handle};
@@ -17,7 +17,6 @@ use crate::events::cursor::{Cursor, Epoch};
 use crate::job_pool::JobPool;
 use crate::middleware::quota_usage::QuotaUsage;
 use crate::middleware::tickets::Tickets;
-use crate::middleware::user_pace::Paces;
 use crate::problem::{Kind, Problem};
 use crate::rendering::Rendering;
 use crate::request::request_id::RequestIds;

@@ -189,6 +189,30 @@ mod tests {
     }
 
     #[test]
+    fn a_subschema_is_not_compiled_very_often() {
+        let too_often = Err(Refusal::from(LimitError::Repeats));
+        for unevaluated in ["unevaluatedProperties", "unevaluatedItems"] {
+            for list in ["allOf", "anyOf", "oneOf"] {
+                let mut schema = multiplying("$defs", |part| json!({list: [part, part], unevaluated: false}));
+                schema["additionalProperties"] = json!({"$ref": "#/$defs/a14"});
+                assert_eq!(check(&schema), too_often, "{unevaluated}, {list}");
+            }
+        }
+        let shared = |base: Value, uses: usize| {
+            let uses = vec![json!({"$ref": "#/$defs/base", "unevaluatedProperties": false}); uses];
+            check(&json!({"$defs": {"base": base}, "prefixItems": uses}))
+        };
+        assert_eq!(shared(json!({"properties": {"a": {}}}), 100), Ok(()));
+        assert_eq!(shared(json!({"allOf": vec![true; 5000]}), 100), too_often);
+    }
+
+    #[test]
+    fn a_recursive_reference_of_an_older_dialect_is_not_followed() {
+        let schema = json!({"properties": {"a": {}, "x": {"$recursiveRef": "#", "unevaluatedProperties": false}}});
+        assert_eq!(violations(schema, json!({"x": {"a": 1}})), ["/x"]);
+    }
+
+    #[test]
     fn parts_that_fail_at_once_count_as_well() {
         let parts: Vec<Value> = (0..1000).map(|at| json!({"const": at})).collect();
         let schema = json!({"properties": {"x": {"items": {"anyOf": parts}}}});

@@ -93,6 +93,11 @@ impl SubschemaCost {
         path.saturating_mul(self.paths).saturating_add(self.copied)
     }
 
+    /// Comparisons with which the library searches the `earlier` compiled copies of the subschema and of its parts.
+    pub(crate) fn comparisons(&self, earlier: usize) -> usize {
+        earlier.saturating_mul(self.paths)
+    }
+
     /// Steps to apply the subschema to a value.
     pub(crate) fn steps(&self, value: &Value) -> usize {
         let looked_at = if self.is_unique { size(value) } else { width(value) };

@@ -29,6 +29,10 @@ const SUBSCHEMAS_MAX: usize = 5_000;
 /// `unevaluatedProperties` again, also behind references.
 const COMPILED_MAX: usize = 2 * SUBSCHEMAS_MAX;
 
+/// Maximum number of [comparisons](SubschemaCost::comparisons) for a schema: about a second. They grow with the square
+/// of the number of times that one subschema is compiled.
+const COMPARISONS_MAX: usize = 2_000_000;
+
 /// Maximum number of patterns of a schema. Each takes long to compile.
 const PATTERNS_MAX: usize = 500;
 
@@ -99,6 +103,8 @@ const META_SITE: &str = "json-schema.org";
 pub(crate) enum LimitError {
     #[error("a schema may have at most {} subschemas; below unevaluatedProperties they count twice", SUBSCHEMAS_MAX)]
     Subschemas,
+    #[error("references repeat a subschema too often, such as below unevaluatedProperties or unevaluatedItems")]
+    Repeats,
     #[error("a schema may have at most {} patterns", PATTERNS_MAX)]
     Patterns,
     #[error("the patterns of the schema are too large: a count such as {{1,9999}} multiplies the size of its pattern")]
@@ -138,6 +144,9 @@ pub(crate) fn bounded<T: Send>(work: impl FnOnce() -> T + Send) -> Result<T, Lim
 pub(crate) struct Counts {
     /// The costs of all subschemas, by the number that their keyword has.
     costs: Vec<SubschemaCost>,
+    /// How often each of them was compiled.
+    copies: Vec<AtomicUsize>,
+    comparisons: AtomicUsize,
     compiled: AtomicUsize,
     compiled_bytes: AtomicUsize,
     steps: AtomicUsize,
@@ -158,7 +167,8 @@ struct Step {
 impl Counts {
     /// Creates the counters for subschemas with these costs. Call this at the beginning of [`bounded`] work.
     pub(crate) fn begin(costs: Vec<SubschemaCost>) -> Arc<Self> {
-        Arc::new(Self { costs, stack: stack(), ..Self::default() })
+        let copies = costs.iter().map(|_| AtomicUsize::new(0)).collect();
+        Arc::new(Self { costs, copies, stack: stack(), ..Self::default() })
     }
 
     /// Adds the counting keyword to the library's options.
@@ -210,6 +220,9 @@ impl Step {
         let number = number.as_u64().and_then(|number| usize::try_from(number).ok());
         let cost = number.and_then(|number| counts.costs.get(number)).copied().unwrap_or_default();
         counts.add(&counts.compiled_bytes, cost.compiled_bytes(path), COMPILED_BYTES_MAX, LimitError::Memory);
+        let copies = number.and_then(|number| counts.copies.get(number));
+        let earlier = copies.map_or(0, |copies| copies.fetch_add(1, Ordering::Relaxed));
+        counts.add(&counts.comparisons, cost.comparisons(earlier), COMPARISONS_MAX, LimitError::Repeats);
         Self { counts: Arc::clone(counts), cost }
     }
 
@@ -338,6 +351,8 @@ impl Totals {
             match keyword.as_str() {
                 // Only one dialect is allowed. Others would ignore the keywords beside a reference.
                 "$schema" | STEP => continue,
+                // It has no meaning in this dialect, but the library would follow it, and repeat work that is not counted.
+                "$recursiveRef" => continue,
                 "$dynamicRef" => return Err(LimitError::Dynamic),
                 "$id" if value.as_str().is_some_and(is_meta) => return Err(LimitError::Outside),
                 // A reference to one of these must lead to the whole wrapper.

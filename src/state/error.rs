@@ -49,6 +49,9 @@ pub enum Fault {
     /// A store under construction was abandoned for a later one. The current state is unchanged.
     #[error("this store was abandoned for a newer one")]
     Superseded,
+    /// The caller of a read is gone: see [`Reader::for_caller`](crate::Reader::for_caller). The state is unharmed.
+    #[error("the caller of this read is gone")]
+    Abandoned,
     /// A log entry cannot be decoded.
     #[error("log entry {log_id}: {reason}")]
     MalformedEntry {

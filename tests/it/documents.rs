@@ -172,9 +172,9 @@ const BOUNDS: &[(&str, &str, &[&str])] = &[
         &["spent.range(&KeysAt"],
     ),
     (
-        "keys in the ranges of a write, such as a delete, if its user is not root | 250,000, where each KiB",
+        "keys in the ranges of a write, such as a delete, if its user is not root | 100,000, where each KiB",
         "src/node/request_size.rs",
-        &["SIZE_MAX: i64 = if cfg!(test) { 10 } else { 250_000 };", "data.weight() > SIZE_MAX"],
+        &["SIZE_MAX: i64 = if cfg!(test) { 10 } else { 100_000 };", "data.weight() > SIZE_MAX"],
     ),
     (
         "data in the ranges of a write, for all users | 2 GiB of keys and values",
@@ -332,10 +332,11 @@ const BOUNDS: &[(&str, &str, &[&str])] = &[
         &["ITEMS_MAX: usize = WRITES_MAX / 2;", "WRITES_MAX: usize = 20_000;", "BYTES_MAX: usize = 16 * 1024 * 1024;"],
     ),
     (
-        "parties of a latch or a cyclic barrier | 65,536",
+        "parties of a latch or a cyclic barrier | 65,536 of a latch, 10,000 of a cyclic barrier",
         "recipes/sync/cyclic_barrier.rs",
-        &["PARTIES_MAX: u32 = 65_536;"],
+        &["PARTIES_MAX: u32 = 10_000;"],
     ),
+    ("parties of a latch or a cyclic barrier | 65,536", "recipes/sync/latch.rs", &["COUNT_MAX: u32 = 65_536;"]),
     (
         "keys in the queue",
         "src/node/claims/contender_limit.rs",

@@ -62,10 +62,11 @@ impl Caller {
         if let Some(address) = self.address.filter(|_| is_login(request.uri().path())) {
             request.extensions_mut().insert(LoginFrom(address));
         }
-        // The paths of watches in gRPC and JSON.
-        let opens_watchers = request.uri().path().ends_with("/Watch") || request.uri().path().ends_with("/watch");
+        // The paths of watches and observations in gRPC and JSON.
+        let follows_changes =
+            ["/Watch", "/watch", "/Observe", "/observe"].iter().any(|end| request.uri().path().ends_with(end));
         let extensions = request.extensions_mut();
-        if opens_watchers {
+        if follows_changes {
             extensions.insert(self.memory.of(&self.activity).1.clone());
         }
         if let Some(secured) = self.secured {

@@ -7,8 +7,8 @@
 //! cluster                   admin                           everything; with places, everything in them
 //! ```
 //!
-//! Every verb includes `read`. `acquire` is for the caller's own sessions. `admin` also allows changes to sessions of
-//! others, and access with etcd's clients.
+//! Every verb includes `read`. `acquire` is for the caller's own sessions. `admin` also allows access with etcd's
+//! clients and, except for `config`, changes to sessions of others.
 
 use bytes::Bytes;
 use model::{Right, RightSet};

@@ -103,14 +103,15 @@ fn add(parts: &mut Vec<(RightSet, Bytes)>, scopes: &[String], place: &Place, nam
         if rights != RightSet::default() {
             parts.extend(scope_kind.keys(namespace, name).into_iter().map(|keys| (rights, keys)));
             all = all.and(rights);
-            is_admin |= scope_kind != ScopeKind::Kv && rights.has(Right::Write);
+            is_admin |= rights.has(Right::TakePart) && rights.has(Right::Write);
         }
     }
-    if all == RightSet::default() {
+    // Sessions and notices of namespace `-` have no prefix that could separate its tenants.
+    if all == RightSet::default() || namespace.is_verbatim() {
         return;
     }
-    // A client with any right beyond reading may use its own sessions, and send notices to others. Only one with an
-    // `admin` scope may end sessions of others.
+    // A client with any right beyond reading may use its own sessions, and send notices to others. Only one that
+    // may break their claims may end sessions of others.
     let mut for_sessions = RightSet::of(&[Right::Read]);
     if all != for_sessions {
         for_sessions = for_sessions.and(RightSet::of(&[Right::TakePart]));

@@ -81,6 +81,8 @@ fn each_verb_has_its_rights() {
         ("config:read", "/a/_sessions/1f", &[Right::Read, Right::TakePart]),
         ("config:write", "/a/config/x/y/items/z", &[Right::Read, Right::Acknowledge, Right::Edit]),
         ("config:publish", "/a/config/x/y/items/z", &[Right::Read, Right::Acknowledge, Right::Publish]),
+        ("config:admin", "/a/_sessions/1f", &[Right::Read, Right::TakePart]),
+        ("config:admin", "/a/_notices/1f", &[Right::Read, Right::TakePart]),
         ("kv:write", "/a/kv/x", &[Right::Read, Right::Write]),
         ("kv:write", "/a/_sessions/1f", &[Right::Read, Right::TakePart]),
         ("kv:write", "/a/_notices/1f", &[Right::Read, Right::TakePart]),
@@ -126,6 +128,14 @@ fn any_prefix_of_etcds_keys_has_to_be_one() {
     assert!(may(&verbatim, Right::TakePart, "/my/app/lock/1f") && may(&verbatim, Right::Write, "/my/app/x"));
     assert!(!may(&verbatim, Right::Read, "/my/"));
     assert!(!may(&token_grant("kv:write", r#"[{"ns": "-"}]"#), Right::Read, "/my/app/x"));
+}
+
+#[test]
+fn a_prefix_of_etcds_keys_gives_no_right_to_sessions_and_notices() {
+    let verbatim = token_grant("locks:admin", r#"[{"ns": "-", "prefix": "/my/app/"}]"#);
+    for right in [Right::Read, Right::Write, Right::TakePart] {
+        assert!(!may(&verbatim, right, "/-/_sessions/1f") && !may(&verbatim, right, "/-/_notices/1f"), "{right:?}");
+    }
 }
 
 #[test]

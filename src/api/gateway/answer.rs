@@ -1,23 +1,31 @@
 //! Translates gRPC answers to HTTP.
 
+use std::task::Poll;
+
 use axum::body::Body;
 use axum::response::{IntoResponse, Response};
-use bytes::{Buf, Bytes, BytesMut};
+use bytes::{Buf, Bytes};
 use futures::stream::{self, Stream, StreamExt};
 use http::StatusCode;
 use http_body::Body as HttpBody;
-use prost_reflect::MessageDescriptor;
 use tonic::codec::{DecodeBuf, Decoder};
 use tonic::{Code, Status, Streaming};
 
-use crate::conversions::convert;
 use crate::gateway::error;
-use crate::gateway::json;
 use crate::gateway::routes::{Responses, Route};
+use crate::gateway::text::{line, text};
+use crate::large_messages::LargeMessages;
 
 /// The metadata that etcd's gateway returns.
 const METADATA: [(&str, &str); 2] =
     [("content-type", "application/json"), ("grpc-metadata-content-type", "application/grpc")];
+
+/// A part of an answer.
+enum Part {
+    Message(Bytes),
+    /// Large messages, which are translated already.
+    Lines(Bytes),
+}
 
 /// Translates the answer of `route`.
 ///
@@ -32,25 +40,29 @@ where
     if let Some(status) = Status::from_header_map(&head.headers).filter(|status| status.code() != Code::Ok) {
         return Err(status);
     }
-    let mut messages = Box::pin(messages(body));
-    match (route.responses, messages.next().await) {
+    let mut parts = parts(Box::pin(messages(body)), head.extensions.get::<LargeMessages>().cloned());
+    match (route.responses, parts.next().await) {
         (_, Some(Err(status))) => Err(status),
-        (Responses::One, Some(Ok(message))) => {
+        (Responses::One, Some(Ok(Part::Message(message)))) => {
             // After a single message, only the status may follow.
-            match messages.next().await {
+            match parts.next().await {
                 Some(Err(status)) => Err(status),
                 Some(Ok(_)) => Err(Status::internal("there is more than one answer")),
                 None => Ok((METADATA, text(route.output.clone(), message, "", "").await?).into_response()),
             }
         }
-        (Responses::One, None) => Err(Status::internal("there is no answer")),
+        (Responses::One, _) => Err(Status::internal("there is no answer")),
         (Responses::Stream, None) => Ok((METADATA, Body::empty()).into_response()),
         (Responses::Stream, Some(first)) => {
             let output = route.output.clone();
-            let lines = stream::iter([first]).chain(messages).then(move |message| {
+            let lines = stream::iter([first]).chain(parts).then(move |part| {
                 let output = output.clone();
                 async move {
-                    let line = async { text(output, message?, r#"{"result":"#, "}\n").await }.await;
+                    let line = match part {
+                        Ok(Part::Message(message)) => line(output, message).await,
+                        Ok(Part::Lines(lines)) => Ok(lines),
+                        Err(status) => Err(status),
+                    };
                     Ok::<_, std::convert::Infallible>(line.unwrap_or_else(|status| error::last_line(&status)))
                 }
             });
@@ -59,21 +71,18 @@ where
     }
 }
 
-/// The JSON of a message between `before` and `after`.
-async fn text(
-    output: MessageDescriptor,
-    message: Bytes,
-    before: &'static str,
-    after: &'static str,
-) -> Result<Bytes, Status> {
-    let bytes = message.len();
-    let write = move || {
-        let mut text = BytesMut::from(before);
-        json::write(&output, message, &mut text)?;
-        text.extend_from_slice(after.as_bytes());
-        Ok(text.freeze())
-    };
-    convert(bytes, write).await
+/// The small and the large messages of an answer, in their order.
+fn parts(
+    mut messages: impl Stream<Item = Result<Bytes, Status>> + Send + Unpin,
+    large: Option<LargeMessages>,
+) -> impl Stream<Item = Result<Part, Status>> + Send + Unpin {
+    stream::poll_fn(move |cx| match messages.poll_next_unpin(cx) {
+        Poll::Ready(message) => Poll::Ready(message.map(|message| message.map(Part::Message))),
+        Poll::Pending => match large.as_ref().and_then(LargeMessages::take) {
+            Some(lines) => Poll::Ready(Some(Ok(Part::Lines(lines)))),
+            None => Poll::Pending,
+        },
+    })
 }
 
 /// The messages in a gRPC body. Ends with the status if the call has failed.

@@ -14,9 +14,11 @@ mod requests;
 mod routes;
 #[cfg(test)]
 mod tests;
+mod text;
 
 pub(crate) use error::refusal;
 pub(crate) use requests::Messages;
+pub(crate) use text::JsonLines;
 
 use std::sync::Arc;
 
@@ -35,7 +37,7 @@ use crate::connection::admission::is_one_too_many;
 use crate::error::too_many_requests;
 use crate::frame::{Inbound, Outbound};
 use crate::gateway::deadline::Until;
-use crate::gateway::routes::{Route, Routes};
+use crate::gateway::routes::{Responses, Route, Routes};
 use crate::grpc::Services;
 use crate::traffic::Traffic;
 
@@ -91,6 +93,9 @@ impl Gateway {
             return Err(too_many_requests());
         }
         Trail::translate(&mut parts.extensions);
+        if route.responses == Responses::Stream {
+            parts.extensions.insert(JsonLines { output: route.output.clone(), sent: traffic.sent.clone() });
+        }
         let messages = Either::Right(requests::translate(route, body, *message_bytes_max).await?);
         let mut request =
             http::Request::new(Inbound::new(messages, *message_bytes_max, traffic.received.clone(), None));

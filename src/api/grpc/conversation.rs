@@ -25,8 +25,8 @@ pub(crate) trait Conversation: Send + 'static {
 pub(crate) fn answers<C: Conversation>(
     conversation: C,
     call: StreamCall,
+    large: LargeMessages,
 ) -> Response<BoxStream<'static, Result<C::Answer, Status>>> {
-    let large = LargeMessages::default();
     let mut response = Response::new(stream(conversation, call, large.clone()));
     response.extensions_mut().insert(large);
     response
@@ -37,23 +37,32 @@ fn stream<C: Conversation>(
     call: StreamCall,
     large: LargeMessages,
 ) -> BoxStream<'static, Result<C::Answer, Status>> {
-    unfold(Some((conversation, call, large)), |state| async {
-        let (mut conversation, call, large) = state?;
-        match conversation.next(&call).await {
-            Ok(Some(answer)) => {
-                call.sent();
-                large.announce(&answer).await;
-                Some((Ok(answer), Some((conversation, call, large))))
+    // On the heap, because the state is moved for each answer.
+    unfold(Some(Box::new((conversation, call, large))), |state| async {
+        let mut state = state?;
+        let (conversation, call, large) = &mut *state;
+        let status = loop {
+            match conversation.next(call).await {
+                // On the heap, because each stream has this future.
+                Ok(Some(answer)) if LargeMessages::is_large(&answer) => {
+                    match Box::pin(large.send(|| [answer].into())).await {
+                        Ok(_) => call.sent(),
+                        Err(status) => break status,
+                    }
+                }
+                Ok(Some(answer)) => {
+                    call.sent();
+                    return Some((Ok(answer), Some(state)));
+                }
+                Ok(None) => {
+                    state.1.end(Code::Ok);
+                    return None;
+                }
+                Err(status) => break status,
             }
-            Ok(None) => {
-                call.end(Code::Ok);
-                None
-            }
-            Err(status) => {
-                call.end(status.code());
-                Some((Err(status), None))
-            }
-        }
+        };
+        state.1.end(status.code());
+        Some((Err(status), None))
     })
     .boxed()
 }

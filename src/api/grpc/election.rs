@@ -9,8 +9,9 @@ use model::{
     Compare, CompareResult, KeyRange, KeyValue, LeaseId, Op, Operand, PutRequest, RangeRequest, Rejection, Revision,
     SortOrder, SortTarget, TxnRequest,
 };
-use node::{CampaignRequest, ClaimOutcome, KeyFollower, SessionRequest};
+use node::{CampaignRequest, ClaimOutcome, Error, KeyFollower, SessionRequest};
 use proto::v3electionpb as pb;
+use tokio::task::yield_now;
 use tonic::codegen::BoxStream;
 use tonic::{Request, Status};
 
@@ -94,21 +95,37 @@ struct Observation {
     context: ServiceContext,
     follower: KeyFollower,
     end: StreamEnd,
-    /// Key and revision of the last leader in the stream.
-    told: Option<(bytes::Bytes, Revision)>,
+    /// The last leader in the stream.
+    told: Option<KeyValue>,
 }
 
 impl Observation {
     /// The leader, if the stream has not sent it yet.
-    fn untold(&mut self) -> Option<KeyValue> {
-        let head = self.follower.keys().first_created()?;
-        let now = Some((head.key.clone(), head.mod_revision));
-        if now == self.told {
+    async fn untold(&mut self) -> Option<KeyValue> {
+        let keys = self.follower.keys();
+        // A leader remains while its key does, because new keys are younger.
+        let same = |told: &KeyValue| keys.get(&told.key).filter(|now| now.create_revision == told.create_revision);
+        let head = match self.told.as_ref().and_then(same) {
+            Some(head) => head,
+            None => {
+                // The search takes all keys, and a stream that is behind would search again and again.
+                yield_now().await;
+                keys.first_created()?
+            }
+        };
+        if self.told.as_ref().is_some_and(|told| (&told.key, told.mod_revision) == (&head.key, head.mod_revision)) {
             return None;
         }
-        self.told = now;
-        Some(head.clone())
+        self.told = Some(head.clone());
+        self.told.clone()
     }
+}
+
+/// The status that ends an observation. A client that came before authentication was enabled has to log in.
+fn end_status(error: Error) -> Status {
+    let is_anonymous = matches!(error, Error::Rejected(Rejection::UserNameEmpty));
+    let status = status(error);
+    if is_anonymous { Status::unauthenticated(status.message()) } else { status }
 }
 
 impl Conversation for Observation {
@@ -116,14 +133,14 @@ impl Conversation for Observation {
 
     async fn next(&mut self, _: &StreamCall) -> Result<Option<pb::LeaderResponse>, Status> {
         loop {
-            if let Some(head) = self.untold() {
+            if let Some(head) = self.untold().await {
                 let header = Some(self.context.header(self.follower.keys().revision()));
                 return Ok(Some(pb::LeaderResponse { header, kv: Some(convert::key_value(head)) }));
             }
             tokio::select! {
                 biased;
                 end = self.end.reached() => return Err(status(end)),
-                update = self.follower.next_update() => update.map_err(status)?,
+                update = self.follower.next_update() => update.map_err(end_status)?,
             };
         }
     }

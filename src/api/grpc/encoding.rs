@@ -3,6 +3,11 @@
 
 use http::{HeaderMap, HeaderName, HeaderValue};
 use tonic::Status;
+use tonic::codec::CompressionEncoding;
+use tonic::metadata::MetadataMap;
+
+/// Length of a message's prefix: one byte for compression, four for the length.
+pub(crate) const PREFIX_BYTES: usize = 5;
 
 /// The encoding of the client's messages.
 const ENCODING: HeaderName = HeaderName::from_static("grpc-encoding");
@@ -30,4 +35,9 @@ pub(crate) fn settle(headers: &mut HeaderMap) -> Result<(), Status> {
             Err(Status::unimplemented(format!("grpc: Decompressor is not installed for grpc-encoding {other:?}")))
         }
     }
+}
+
+/// The encoding that [`settle`] has set in a request.
+pub(crate) fn of_answer(metadata: &MetadataMap) -> Option<CompressionEncoding> {
+    AsRef::<HeaderMap>::as_ref(metadata).contains_key(ACCEPTED).then_some(CompressionEncoding::Gzip)
 }

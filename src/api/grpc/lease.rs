@@ -86,9 +86,10 @@ impl pb::lease_server::Lease for Lease {
         request: Request<Streaming<pb::LeaseKeepAliveRequest>>,
     ) -> Answer<Self::LeaseKeepAliveStream> {
         let (call, end) = self.context.begin_stream(Method::LeaseKeepAlive, request.metadata()).await?;
+        let large = self.context.large_messages(&request);
         let (metadata, extensions, requests) = request.into_parts();
         let keep_alives = KeepAlives { context: self.context.clone(), metadata, extensions, requests, end };
-        Ok(answers(keep_alives, call))
+        Ok(answers(keep_alives, call, large))
     }
 
     async fn lease_time_to_live(

@@ -20,10 +20,14 @@ use crate::connection::admission::NeverRefused;
 use crate::draining::Draining;
 use crate::error::{status, too_many_requests};
 use crate::grpc::conversation::{Conversation, StreamCall, answers};
+use crate::grpc::encoding;
 use crate::grpc::leader::{RequiredLeader, StreamEnd};
 use crate::grpc::unary::Unary;
+use crate::large_messages::LargeMessages;
 use crate::methods::Method;
 use crate::metrics::ClientVersions;
+use crate::options::Options;
+use crate::user_pace::Paces;
 use crate::user_rates::UserRates;
 
 /// Metadata of a client that requests an error at once if there is no leader, instead of waiting for one.
@@ -49,6 +53,7 @@ struct Shared {
     draining: Draining,
     message_bytes_max: usize,
     user_rates: UserRates,
+    paces: Paces,
     access_tokens: Option<AccessTokens>,
     logins: Logins,
 }
@@ -59,13 +64,21 @@ impl ServiceContext {
         calls: Calls,
         client_versions: ClientVersions,
         draining: Draining,
-        message_bytes_max: usize,
         user_rates: UserRates,
-        access_tokens: Option<AccessTokens>,
+        paces: Paces,
+        options: &Options,
     ) -> Self {
-        let logins = Logins::default();
-        let shared =
-            Shared { handle, calls, client_versions, draining, message_bytes_max, user_rates, access_tokens, logins };
+        let shared = Shared {
+            handle,
+            calls,
+            client_versions,
+            draining,
+            message_bytes_max: options.message_bytes_max,
+            user_rates,
+            paces,
+            access_tokens: options.access_tokens.clone(),
+            logins: Logins::default(),
+        };
         Self { shared: Arc::new(shared) }
     }
 
@@ -75,6 +88,15 @@ impl ServiceContext {
 
     pub(crate) fn calls(&self) -> &Calls {
         &self.shared.calls
+    }
+
+    pub(crate) fn paces(&self) -> &Paces {
+        &self.shared.paces
+    }
+
+    /// The way for the large answers of a stream. It has the pace of clients that are not identified.
+    pub(crate) fn large_messages<T>(&self, request: &Request<T>) -> LargeMessages {
+        LargeMessages::new(request.extensions(), encoding::of_answer(request.metadata()), self.paces().of(""))
     }
 
     fn draining(&self) -> Draining {
@@ -124,7 +146,8 @@ impl ServiceContext {
         if !self.handle().auth().is_enabled() {
             return Ok(Identity::default());
         }
-        let caller = self.identify(&Credentials::of_call(metadata, extensions)).await.map_err(status)?.0;
+        // On the heap, because the future of each call would have to hold this large one.
+        let caller = Box::pin(self.identify(&Credentials::of_call(metadata, extensions))).await.map_err(status)?.0;
         Trail::identify(extensions, &caller.user);
         if extensions.get::<NeverRefused>().is_none() && !self.shared.user_rates.has_one_more(&caller.user) {
             return Err(too_many_requests());
@@ -254,15 +277,18 @@ impl ServiceContext {
     ) -> Answer<BoxStream<C::Answer>> {
         let (call, end) = self.begin_stream(method, request.metadata()).await?;
         call.received();
-        let entry = Self::entry(method, &request);
+        let (entry, large) = (Self::entry(method, &request), self.large_messages(&request));
         let (metadata, extensions, request) = request.into_parts();
         let begun = match self.caller(method, &metadata, &extensions).await {
-            Ok(caller) => begin(caller, request, end).await,
+            Ok(caller) => {
+                large.set_pace(self.paces().of(&caller.user));
+                begin(caller, request, end).await
+            }
             Err(status) => Err(status),
         };
         entry.end_beginning(&begun);
         match begun {
-            Ok(conversation) => Ok(answers(conversation, call)),
+            Ok(conversation) => Ok(answers(conversation, call, large)),
             Err(status) => {
                 call.end(status.code());
                 Err(status)

@@ -4,7 +4,7 @@ use tonic::{Response, Status};
 
 use crate::audit::{AuditedAnswer, Entry};
 use crate::calls::{Call, MethodCalls};
-use crate::large_messages::LargeMessages;
+use crate::large_messages::LargeAnswer;
 
 /// A call in progress. If it is dropped before its answer, the client has cancelled it.
 #[derive(Debug)]
@@ -22,7 +22,7 @@ impl<'a> Unary<'a> {
     pub(crate) fn answer<T: AuditedAnswer>(self, result: Result<T, Status>) -> Result<Response<T>, Status> {
         self.entry.end_call(&result);
         let mut response = self.call.answer(result)?;
-        LargeMessages::announce_only(&mut response);
+        LargeAnswer::mark(&mut response);
         Ok(response)
     }
 }

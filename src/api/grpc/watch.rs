@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use futures::stream::BoxStream;
 use model::{Identity, KEY_BYTES_MAX, KeyRange, Rejection, Revision};
-use node::{MemoryReservation, Unavailable, WatchEvents, WatchMessage, WatchRequest, WatchStream};
+use node::{MemoryReservation, Selection, Unavailable, WatchEvents, WatchMessage, WatchRequest, WatchStream};
 use proto::etcdserverpb as pb;
 use proto::etcdserverpb::watch_request::RequestUnion;
 use tokio::sync::watch as latest;
@@ -25,10 +25,14 @@ use crate::grpc::conversation::{Conversation, StreamCall, answers};
 use crate::grpc::fragment;
 use crate::grpc::leader::StreamEnd;
 use crate::grpc::service_context::{Answer, ServiceContext};
+use crate::large_messages::LargeMessages;
 use crate::methods::Method;
 
 /// Maximum number of messages that wait for a slow client, as in etcd. Beyond that, its watchers read from history.
 const MESSAGES_MAX: usize = 128;
+
+/// Maximum number of messages that a stream takes before it looks for requests and for its end again.
+const BURST_MAX: usize = 32;
 
 /// Memory of a watcher in bytes, without its range.
 const WATCHER_BYTES: usize = 1024;
@@ -55,6 +59,7 @@ impl pb::watch_server::Watch for Watch {
     async fn watch(&self, request: Request<Streaming<pb::WatchRequest>>) -> Answer<Self::WatchStream> {
         let (call, end) = self.context.begin_stream(Method::Watch, request.metadata()).await?;
         let credentials = Credentials::of_call(request.metadata(), request.extensions());
+        let large = self.context.large_messages(&request);
         let session = Session {
             credentials,
             identity: Identity::default(),
@@ -76,8 +81,10 @@ impl pb::watch_server::Watch for Watch {
             refused: None,
             fragmented: BTreeSet::new(),
             pieces: VecDeque::new(),
+            burst_left: 0,
+            large: large.clone(),
         };
-        Ok(answers(session, call))
+        Ok(answers(session, call, large))
     }
 }
 
@@ -133,6 +140,9 @@ struct Session {
     fragmented: BTreeSet<i64>,
     /// The remaining fragments of a response.
     pieces: VecDeque<pb::WatchResponse>,
+    /// Number of ready messages that the stream may still take at once.
+    burst_left: usize,
+    large: LargeMessages,
 }
 
 impl Conversation for Session {
@@ -143,7 +153,6 @@ impl Conversation for Session {
             return Ok(Some(piece));
         }
         loop {
-            self.look_at_rights();
             if let Some(end) = self.denied.pop_first().and_then(|id| self.end_denied(id)) {
                 return Ok(Some(end));
             }
@@ -155,36 +164,31 @@ impl Conversation for Session {
             {
                 return Ok(Some(refusal));
             }
-            // Requests have priority over messages. Otherwise a busy watcher could not be cancelled. They cannot starve
-            // the messages: the answer to a request needs space in the queue, and only reading frees space.
-            tokio::select! {
-                biased;
-                end = self.end.reached() => return Err(status(end)),
-                () = end_of(self.expires_at) => return Err(status(Rejection::InvalidAuthToken)),
-                Ok(()) = self.auth_changes.changed() => {}
-                () = ask(&self.watchers, self.asking.as_ref()), if self.asking.is_some() => self.asking = None,
-                request = self.requests.message(), if self.takes_requests() => {
-                    let Some(request) = request? else {
-                        self.is_heard_out = true;
-                        continue;
-                    };
-                    call.received();
-                    self.refused = self.take(request).await;
+            let message = if self.burst_left > 0
+                && let Some(message) = self.watchers.try_recv()
+            {
+                self.burst_left -= 1;
+                message
+            } else {
+                self.burst_left = 0;
+                let Some(message) = self.wait(call).await? else { continue };
+                self.burst_left = BURST_MAX - 1;
+                message
+            };
+            if self.context.handle().auth().has_expired(&self.identity) {
+                return Err(status(Rejection::InvalidAuthToken));
+            }
+            self.look_at_rights();
+            if let WatchMessage::Events(events) = &message {
+                if self.denied.contains(&events.id) || !self.ranges.contains_key(&events.id) {
+                    continue;
                 }
-                message = self.watchers.recv() => {
-                    let message = message.ok_or_else(|| status(Unavailable::Stopped))?;
-                    if self.context.handle().auth().has_expired(&self.identity) {
-                        return Err(status(Rejection::InvalidAuthToken));
-                    }
-                    self.look_at_rights();
-                    if let WatchMessage::Events(events) = &message
-                        && (self.denied.contains(&events.id) || !self.ranges.contains_key(&events.id))
-                    {
-                        continue;
-                    }
-                    return Ok(Some(self.response(message)));
+                if self.large.are_many(events.selections().iter().map(Selection::len).sum()) {
+                    Box::pin(self.send_many(events.clone(), call)).await?;
+                    continue;
                 }
             }
+            return Ok(Some(self.response(message)));
         }
     }
 }
@@ -208,6 +212,28 @@ async fn ask(watchers: &WatchStream, asking: Option<&Asking>) {
 }
 
 impl Session {
+    /// Waits for a message of the hub. Returns `None` after it has processed a request or a change of permissions instead.
+    async fn wait(&mut self, call: &StreamCall) -> Result<Option<WatchMessage>, Status> {
+        // Requests have priority over messages. Otherwise a busy watcher could not be cancelled. They cannot starve
+        // the messages: the answer to a request needs space in the queue, and only reading frees space.
+        tokio::select! {
+            biased;
+            end = self.end.reached() => return Err(status(end)),
+            () = end_of(self.expires_at) => return Err(status(Rejection::InvalidAuthToken)),
+            Ok(()) = self.auth_changes.changed() => self.look_at_rights(),
+            () = ask(&self.watchers, self.asking.as_ref()), if self.asking.is_some() => self.asking = None,
+            request = self.requests.message(), if self.takes_requests() => match request? {
+                Some(request) => {
+                    call.received();
+                    self.refused = self.take(request).await;
+                }
+                None => self.is_heard_out = true,
+            },
+            message = self.watchers.recv() => return message.map(Some).ok_or_else(|| status(Unavailable::Stopped)),
+        }
+        Ok(None)
+    }
+
     fn takes_requests(&self) -> bool {
         self.asking.is_none() && self.refused.is_none() && !self.is_heard_out
     }
@@ -253,6 +279,7 @@ impl Session {
         handle.auth().permit_login(&identity).map_err(status)?;
         handle.auth().permit_read(&identity, &request.range).map_err(status)?;
         self.expires_at = expires_at;
+        self.large.set_pace(self.context.paces().of(&identity.user));
         self.identity = identity;
         Ok(())
     }
@@ -340,6 +367,18 @@ impl Session {
 
     fn about(&self, watch_id: i64, revision: Revision) -> pb::WatchResponse {
         pb::WatchResponse { header: Some(self.context.header(revision)), watch_id, ..Default::default() }
+    }
+
+    /// Sends many events. They are converted only in their turn, because until then all streams share one copy.
+    async fn send_many(&mut self, events: WatchEvents, call: &StreamCall) -> Result<(), Status> {
+        let about = self.about(events.id, events.revision);
+        let bytes_max =
+            if self.fragmented.contains(&events.id) { self.context.message_bytes_max() } else { usize::MAX };
+        let make = move || fragment::cut(pb::WatchResponse { events: convert::events(&events), ..about }, bytes_max);
+        for _ in 0..self.large.send(make).await? {
+            call.sent();
+        }
+        Ok(())
     }
 
     fn events(&mut self, events: &WatchEvents) -> pb::WatchResponse {

@@ -108,6 +108,7 @@ const fn is_lost(fault: &Fault) -> bool {
         | Fault::UnsupportedLevel(_)
         | Fault::MalformedChunk(_)
         | Fault::Superseded
+        | Fault::Abandoned
         | Fault::MalformedEntry { .. }
         | Fault::OutOfOrder { .. } => false,
     }

@@ -72,16 +72,11 @@ impl Locks<'_> {
         WaitOptions { wait, keep_place }: WaitOptions,
     ) -> Result<ClaimOutcome, Error> {
         let deadline = Instant::now() + wait;
-        let before = self.handle.auth().current();
         let (decision, guard) = self.decide(identity.clone(), proposal).await?;
         let mut claim = match decision {
             Decision::Final(outcome) => return Ok(guard.keep(outcome)),
             Decision::Queued(claim) => claim,
         };
-        // A repeated request writes nothing, so a reader can get here. The member must not take back a claim for it.
-        let had_rights = before.present_rights(&identity).and_then(rights_to(&claim));
-        had_rights.or_else(|_| self.handle.auth().current().present_rights(&identity).and_then(rights_to(&claim)))?;
-        drop(before);
         let mut permission = self.handle.auth().watch_permission(&identity);
         if !wait.is_zero() {
             let mut watched = self.watch_claim(&claim, NotifyOn::Decision).await?;

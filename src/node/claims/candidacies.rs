@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use model::{Identity, KeyRange, KeyValue, LeaseId, RangeRequest, Rejection, Revision, Right};
+use model::{Identity, KeyRange, KeyValue, RangeRequest, Revision};
 use recipes::{Campaign, GiveUpExtent, Place, Release, ValueMetadata, contender_key};
 
 use crate::claims::acquire::WaitOptions;
@@ -50,9 +50,6 @@ impl Elections<'_> {
             // it.
             None => GiveUpExtent::IfWaiting(vec![Place::Mutex { prefix: prefix.clone() }]),
         };
-        if let SessionRequest::Existing(lease) = session {
-            self.permit_key(&identity, contender_key(&prefix, lease), |attached| attached == lease).await?;
-        }
         let campaign =
             Campaign { prefix: prefix.clone(), session: self.handle.sessions().of_request(session)?, value, about };
         Box::pin(self.handle.locks().claim_mutex(identity, prefix, campaign, extent, WaitOptions { wait, keep_place }))
@@ -65,24 +62,7 @@ impl Elections<'_> {
     ///
     /// See [`Error`].
     pub async fn resign(self, identity: Identity, key: Bytes, token: Revision) -> Result<(), Error> {
-        self.permit_key(&identity, key.clone(), |attached| attached.is_some()).await?;
         self.handle.run(identity, Release { key, token: Some(token) }).await.map(drop)
-    }
-
-    /// Refuses an access token that may only take part, if `key` exists and its lease is not that of a candidate. etcd's API lets a client
-    /// name any key as a candidacy.
-    async fn permit_key(
-        self,
-        identity: &Identity,
-        key: Bytes,
-        is_candidate: impl Fn(LeaseId) -> bool,
-    ) -> Result<(), Error> {
-        let key = KeyRange::Single(key);
-        if identity.grant.is_none() || self.handle.auth().permit_some(identity, Right::Write, &key).is_ok() {
-            return Ok(());
-        }
-        let found = Box::pin(self.handle.range(identity, RangeRequest::new(key))).await?.kvs.pop();
-        if found.is_none_or(|kv| is_candidate(kv.lease)) { Ok(()) } else { Err(Rejection::PermissionDenied.into()) }
     }
 
     /// Returns the metadata of the value that `candidate` had at `revision`, from the records below `prefix`. Returns `None` if its client sent
@@ -110,7 +90,7 @@ impl Elections<'_> {
 mod tests {
     use std::sync::Arc;
 
-    use model::{AuthCommand, Grant, PutRequest, ROOT, RightSet};
+    use model::{AuthCommand, Grant, LeaseId, PutRequest, ROOT, Rejection, Right, RightSet};
 
     use super::*;
     use crate::{Claimable, testing};

@@ -100,17 +100,16 @@ impl Locks<'_> {
     ) -> Result<Option<Claim>, Error> {
         self.handle.confirm_reads().await?;
         let mut permission = self.handle.auth().watch_permission(identity);
-        let is_own = self
-            .handle
-            .leases()
-            .info(lease)
-            .is_some_and(|info| !info.owner.is_empty() && info.owner == identity.owner());
         // The member ends the claim of an owner that loses its rights. A client that never had them only looks.
+        let is_own =
+            self.handle.leases().info(lease).is_some_and(|info| !info.owner.is_empty() && identity.owns(&info.owner));
         let auth = self.handle.auth().current();
-        let rights = auth.present_rights(identity);
         if let Claimable::Ranked { prefix } = thing {
             let key = contender_key(&candidates(prefix), lease);
-            if is_own && rights.and_then(|rights| rights.may_have_place(prefix, &key)).is_ok() {
+            let has_place =
+                auth.present_rights(identity).and_then(|rights| rights.may_have_place(prefix, &key)).is_ok();
+            drop(auth);
+            if is_own && has_place {
                 return Box::pin(self.handle.elections().wait_for_turn(
                     &mut permission,
                     prefix,
@@ -128,8 +127,10 @@ impl Locks<'_> {
         let notify_on = if known.is_some() { NotifyOn::Moves } else { NotifyOn::Decision };
         let found = self.look_at_claim(identity, thing, lease, notify_on).await?;
         let Some((claim, mut watched)) = found else { return Ok(None) };
+        let has_place = auth.present_rights(identity).and_then(rights_to(&claim)).is_ok();
+        drop(auth);
         let news = news(&mut watched, known, deadline);
-        let state = if is_own && !claim.is_held() && rights.and_then(rights_to(&claim)).is_ok() {
+        let state = if is_own && has_place && !claim.is_held() {
             self.wait_in_line(&mut permission, &claim, news).await?
         } else {
             let may_read = |rights: &Rights| rights.may_with_key(Right::Read, &claim.record);
@@ -171,7 +172,8 @@ impl Locks<'_> {
         waited
     }
 
-    /// Gives up a claim whose client has lost the right to it.
+    /// Gives up a claim whose client has lost the right to it. The client must have had that right, because the member acts with all rights.
+    /// Recipes check it for each claim that they return.
     async fn take_back(self, identity: &Identity, claim: &Claim) {
         let (member, identity) = (self.handle.clone(), identity.clone());
         let (record, token) = (claim.record.clone(), claim.token);

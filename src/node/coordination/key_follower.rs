@@ -12,7 +12,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use consensus::beside_other_tasks;
 use model::{Event, EventKind, Identity, KeyRange, KeyValue, RangeRequest, Rejection, Revision, Right, Rights};
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 use watch::{Selection, WatchMessage, WatchRequest, WatchStream};
 
 use crate::coordination::client_wait::wait_for_clients;
@@ -24,6 +24,9 @@ use crate::permission_watch::PermissionWatch;
 
 /// Maximum number of messages from the hub that wait for the follower. Beyond it, the stream continues from history.
 const QUEUED_MESSAGES: usize = 16;
+
+/// Number of keys above which the followers of a user begin one at a time.
+const MANY_KEYS: i64 = 2000;
 
 /// Keys as of a revision.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -119,8 +122,7 @@ impl Handle {
     ///
     /// See [`Error`].
     pub async fn follow_keys(&self, caller: &Identity, range: KeyRange) -> Result<KeyFollower, Error> {
-        let keys = self.read_keys(caller, RangeRequest::new(range.clone())).await?;
-        self.follow_from(caller, range, keys).await
+        self.follow_from(caller, range, None).await
     }
 
     /// Reads the keys of `range` at `revision`, and follows them from there.
@@ -134,8 +136,7 @@ impl Handle {
         range: KeyRange,
         revision: Revision,
     ) -> Result<KeyFollower, Error> {
-        let read = self.read_keys(caller, RangeRequest::new(range.clone()).at(revision)).await?;
-        self.follow_from(caller, range, Keys { revision, ..read }).await
+        self.follow_from(caller, range, Some(revision)).await
     }
 
     /// Waits until `decide` returns a value for the keys of `range`. Returns `None` at the end of `wait`, or when the member stops. `decide` is
@@ -204,8 +205,25 @@ impl Handle {
         Ok(Keys { by_name, revision: read.revision, bytes })
     }
 
-    async fn follow_from(&self, caller: &Identity, range: KeyRange, keys: Keys) -> Result<KeyFollower, Error> {
-        let mut memory = self.inner().followed_keys.reservation(&caller.user);
+    async fn follow_from(
+        &self,
+        caller: &Identity,
+        range: KeyRange,
+        since: Option<Revision>,
+    ) -> Result<KeyFollower, Error> {
+        let followed = &self.inner().followed_keys;
+        let _turn = if self.context().reader.size_within(&range).keys > MANY_KEYS {
+            let turn = timeout(self.config().request_timeout(), followed.turn(&caller.user)).await;
+            Some(turn.map_err(|_elapsed| Unavailable::TooManyRequests)?)
+        } else {
+            None
+        };
+        let mut memory = followed.reservation(&caller.user);
+        // A user above the limit is refused before the work of the read.
+        memory.grow(0).map_err(too_many_keys)?;
+        let mut keys =
+            self.read_keys(caller, RangeRequest::new(range.clone()).at(since.unwrap_or(Revision::ZERO))).await?;
+        keys.revision = since.unwrap_or(keys.revision);
         memory.grow(keys.bytes).map_err(too_many_keys)?;
         let stream = Some(self.watch_from(&range, keys.revision).await);
         let (handle, permission) = (self.clone(), self.auth().watch_permission(caller));

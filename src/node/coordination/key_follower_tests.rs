@@ -106,7 +106,10 @@ async fn a_user_follows_so_many_keys_at_a_time() {
     }
     let follow = async || handle.follow_keys(&Identity::default(), below()).await;
     let first = follow().await.unwrap();
+    let reads = || handle.context().metrics.ranges.load(std::sync::atomic::Ordering::Relaxed);
+    let before = reads();
     assert_eq!(follow().await.unwrap_err(), Error::LimitReached("followed keys"));
+    assert_eq!(reads(), before, "the refusal needs no read");
     drop(first);
     let mut first = follow().await.unwrap();
     delete(&handle, "/ns/a").await;

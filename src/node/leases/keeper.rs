@@ -18,26 +18,23 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use consensus::{Leadership, LeaseAuthority, LeaseLife, NotLeading};
-use futures::StreamExt;
-use futures::future::{BoxFuture, OptionFuture};
-use futures::stream::FuturesUnordered;
+use futures::future::BoxFuture;
 use model::{AppliedBatch, Command, LeaseChange, LeaseId, LogIndex, Rejection, Term};
-use tokio::sync::{Semaphore, mpsc, oneshot, watch as latest};
+use tokio::sync::{mpsc, oneshot, watch as latest};
 use tokio::time::{Instant, sleep_until};
 
 use crate::context::Context;
 use crate::error::{Error, Unavailable};
 use crate::inbox::{Fact, FactReceiver};
 use crate::leases::checkpoints::{Checkpoints, KeepAliveAnswer};
+use crate::leases::revocations::Revocations;
 use crate::leases::table::{LeaseTable, Renewal};
+use crate::long_requests::wait_for_flush;
 use crate::request_size::LONG;
 use crate::tasks::Tasks;
 
 /// Maximum number of requests that wait for the keeper.
 const REQUESTS_MAX: usize = 4096;
-
-/// Maximum number of concurrent revocations (etcd's figure). More would delay the requests of clients after an election.
-const REVOCATIONS_MAX: usize = 16;
 
 /// Time until a failed revocation is tried again (etcd's figure).
 const RETRY_AFTER: Duration = Duration::from_secs(3);
@@ -109,9 +106,7 @@ pub(crate) struct Keeper {
     table: LeaseTable,
     /// Keepalives of leases whose revocation is in progress. They are answered after it was applied.
     ending: BTreeMap<LeaseId, Vec<oneshot::Sender<KeepAliveAnswer>>>,
-    revocations: FuturesUnordered<BoxFuture<'static, (LeaseId, Result<(), Error>)>>,
-    /// One permit for revocations of leases with much data, so that other writes are applied between them.
-    long_revocations: Arc<Semaphore>,
+    revocations: Revocations,
     checkpoints: Checkpoints,
     /// Index up to which the keeper has followed the log.
     told: LogIndex,
@@ -135,8 +130,7 @@ pub(crate) fn spawn(context: &Context, facts: FactReceiver, grace: Duration, tas
     let mut keeper = Keeper {
         table: LeaseTable::default(),
         ending: BTreeMap::new(),
-        revocations: FuturesUnordered::new(),
-        long_revocations: Arc::new(Semaphore::new(1)),
+        revocations: Revocations::new(),
         checkpoints: Checkpoints::default(),
         told: LogIndex::default(),
         known: None,
@@ -171,7 +165,7 @@ impl Keeper {
                     Ok(()) => self.follow_leadership(),
                     Err(_) => return,
                 },
-                Some((id, result)) = self.revocations.next() => self.revoked(id, result),
+                Some((id, result)) = self.revocations.ended() => self.revoked(id, result),
                 Some(request) = self.requests.recv() => self.answer(request),
                 proposed = self.checkpoints.proposed() => {
                     self.checkpoints.answered(&mut self.table, proposed, self.told, Instant::now());
@@ -185,7 +179,7 @@ impl Keeper {
 
     /// End of the next lease to be revoked; `None` while the maximum number of revocations is in progress.
     fn next_revocation(&self) -> Option<Instant> {
-        if self.revocations.len() < REVOCATIONS_MAX { self.table.next_deadline() } else { None }
+        if self.revocations.has_room() { self.table.next_deadline() } else { None }
     }
 
     fn take_in(&mut self, fact: Fact) {
@@ -252,7 +246,7 @@ impl Keeper {
         }
         self.table.demote(Instant::now());
         // Proposals under the old clocks do not apply to the new ones.
-        self.revocations = FuturesUnordered::new();
+        self.revocations = Revocations::new();
         self.checkpoints.abandon();
         for answer in std::mem::take(&mut self.ending).into_values().flatten() {
             let _ = answer.send(Err(Unavailable::NoLeader));
@@ -324,21 +318,16 @@ impl Keeper {
 
     fn revoke_due(&mut self) {
         let Some(term) = *self.leading.borrow() else { return };
-        while self.revocations.len() < REVOCATIONS_MAX {
+        while self.revocations.has_room() {
             let Some(id) = self.table.take_due(Instant::now()) else { return };
             let proposer = Arc::clone(&self.context.proposer);
             let expire = Command::LeaseExpire { id, stay: proposer.ids().lease() };
-            let is_long = self.context.reader.size_on_lease(id).weight() >= LONG;
-            let turn = is_long.then(|| Arc::clone(&self.long_revocations).acquire_owned());
-            self.revocations.push(Box::pin(async move {
-                let (turn, begun) = (OptionFuture::from(turn).await, Instant::now());
-                let result = proposer.propose_as_leader(term, expire).await.map(drop);
-                if turn.is_some() && result.is_ok() {
-                    // Other writes get half of the time.
-                    sleep_until(Instant::now() + begun.elapsed()).await;
-                }
-                (id, result)
-            }));
+            let revoke = async move { proposer.propose_as_leader(term, expire).await.map(drop) };
+            if self.context.reader.size_on_lease(id).weight() < LONG {
+                self.revocations.add_short(id, revoke);
+            } else {
+                self.revocations.add_long(id, revoke, wait_for_flush(self.context.reader.clone()));
+            }
         }
     }
 

@@ -7,6 +7,7 @@ pub(crate) mod checkpoint_pace;
 pub(crate) mod checkpoints;
 pub(crate) mod disconnect_grace;
 pub(crate) mod keeper;
+pub(crate) mod revocations;
 pub(crate) mod session_renewal;
 pub(crate) mod session_streams;
 pub(crate) mod sessions;

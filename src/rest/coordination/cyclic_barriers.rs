@@ -29,7 +29,7 @@ bodies! {
     #[schema(example = json!({"ttl": "60s", "parties": 3}))]
     NewArrivalRequest,
     {
-        /// Required: number of parties that trip the barrier. 1 to 65536, and the same for all parties of a generation.
+        /// Required: number of parties that trip the barrier. 1 to 10000, and the same for all parties of a generation.
         parties: Option<u32>,
         /// Longest wait for the other parties: up to `10m`. Default `0s`. The party stays after the wait.
         wait: Option<Span>,

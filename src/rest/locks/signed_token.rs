@@ -86,7 +86,7 @@ impl Rest {
     pub(crate) fn signed_token(&self, caller: &Identity, held: HeldClaim) -> Option<String> {
         let keys = self.fencing_keys.as_ref()?;
         let HeldClaim { lock, locks, mode, token, lease } = held;
-        self.handle.leases().info(lease).filter(|info| info.owner == caller.owner())?;
+        self.handle.leases().info(lease).filter(|info| caller.owns(&info.owner))?;
         let (session, epoch) = (SessionId::of(lease).to_string(), self.epoch().to_string());
         let iat = self.handle.wall_clock_ms() / 1000;
         let exp = iat + LIFE_SECONDS;

@@ -11,4 +11,3 @@ pub(crate) mod rate_limit;
 pub(crate) mod required_scope;
 pub(crate) mod stream_ticket;
 pub(crate) mod tickets;
-pub(crate) mod user_pace;

@@ -1,4 +1,4 @@
-//! Runs streams and waiting reads at the [pace](super::user_pace) of their user.
+//! Runs streams and waiting reads at the [pace](api::Pace) of their user.
 
 use axum::extract::Request;
 use axum::http::Method;
@@ -17,8 +17,8 @@ where
     if request.method() != Method::GET {
         return next(request).await;
     }
-    let (parts, body) = request.into_parts();
-    let user = caller::identify(&parts, rest).await.map(|(identity, _)| identity.user).unwrap_or_default();
+    let (mut parts, body) = request.into_parts();
+    let user = caller::identify_early(&mut parts, rest).await;
     let request = Request::from_parts(parts, body);
     let response = if may_wait(&request) { rest.paces.of(&user).run(next(request)).await } else { next(request).await };
     if is_stream(&response) { rest.paces.of(&user).stream(response) } else { response }

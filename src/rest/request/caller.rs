@@ -62,6 +62,18 @@ pub(crate) async fn identify(parts: &Parts, rest: &Rest) -> Result<(Identity, Op
     Ok((identity, None))
 }
 
+/// The name of the caller for a layer; empty if it has none. The request keeps the caller, so that its handler need not identify it again.
+pub(crate) async fn identify_early(parts: &mut Parts, rest: &Rest) -> String {
+    match identify(parts, rest).await {
+        Ok((identity, expires_at)) if !identity.user.is_empty() => {
+            let user = identity.user.clone();
+            parts.extensions.insert(Caller(identity, expires_at));
+            user
+        }
+        Ok(_) | Err(_) => String::new(),
+    }
+}
+
 /// Callers of the operation that a request is for. A dry run is open to readers.
 pub(crate) fn callers_of(rest: &Rest, method: &Method, uri: &Uri, route: &MatchedPath) -> Option<Callers> {
     let callers = rest.operations.callers(method, route.as_str())?;
@@ -96,7 +108,10 @@ impl FromRequestParts<Rest> for Caller {
     type Rejection = Problem;
 
     async fn from_request_parts(parts: &mut Parts, rest: &Rest) -> Result<Self, Problem> {
-        let (identity, expires_at) = identify(parts, rest).await.map_err(Problem::of_read)?;
+        let (identity, expires_at) = match parts.extensions.remove::<Self>() {
+            Some(Self(identity, expires_at)) => (identity, expires_at),
+            None => identify(parts, rest).await.map_err(Problem::of_read)?,
+        };
         Trail::identify(&parts.extensions, &identity.user);
         if !rate_limit::is_never_refused(&parts.method, parts.uri.path())
             && !rest.user_rates.has_one_more(&identity.user)

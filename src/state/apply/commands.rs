@@ -124,7 +124,7 @@ impl Machine {
             }
             Command::Compact { revision } => self.compact(group, revision).map_err(ReadError::from),
             Command::LeaseGrant { id, ttl } => {
-                let granted = Granted { id, ttl, key: None, owner: identity.owner().into() };
+                let granted = Granted { id, ttl, key: None, owner: identity.lease_owner().into() };
                 self.grant(group, granted).map_err(ReadError::from)
             }
             Command::LeaseTtl { id, ttl } => self.change_ttl(group, id, ttl).map_err(ReadError::from),
@@ -159,8 +159,14 @@ impl Machine {
     ) -> Result<(), ReadError> {
         let caller = Caller { identity, rights: self.auth.rights(identity)? };
         let mut batch = WriteBatch::new(&group.view, &self.shared.leases);
-        let mut ledger =
-            BatchLedger { batch: &mut batch, queues: &mut self.queues, caller, right: Right::Write, has_space: true };
+        let mut ledger = BatchLedger {
+            batch: &mut batch,
+            queues: &mut self.queues,
+            auth: &self.auth,
+            caller,
+            right: Right::Write,
+            has_space: true,
+        };
         if let Command::Recipe(encoded) = command
             && recipes::was_answered(&mut ledger, encoded)?
         {
@@ -235,7 +241,8 @@ impl Machine {
         let required = recipe.permission();
         let is_space_used_up = self.alarms.is_space_used_up();
         self.write(group, caller.rights, |batch, queues| {
-            let mut ledger = BatchLedger { batch, queues, caller, right: required.right, has_space: !is_space_used_up };
+            let mut ledger =
+                BatchLedger { batch, queues, auth: &auth, caller, right: required.right, has_space: !is_space_used_up };
             ledger.permit(required.owner)?;
             let outcome = recipes::apply(recipe, &mut ledger).map(Outcome::Recipe)?;
             if is_space_used_up && batch.takes_space() {

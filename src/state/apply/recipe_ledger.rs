@@ -15,6 +15,7 @@ use recipes::{Ledger, Owner, Queue};
 
 use crate::apply::queues::{LINE_WEIGHT_MAX, Queues};
 use crate::apply::write_batch::WriteBatch;
+use crate::facts::auth::Auth;
 use crate::facts::permission::Caller;
 use crate::{DataSize, ReadError};
 
@@ -22,6 +23,7 @@ use crate::{DataSize, ReadError};
 pub(crate) struct BatchLedger<'a, 'd> {
     pub(crate) batch: &'a mut WriteBatch<'d>,
     pub(crate) queues: &'a mut Queues,
+    pub(crate) auth: &'a Auth,
     pub(crate) caller: Caller<'a>,
     /// The right that suffices to write keys.
     pub(crate) right: Right,
@@ -92,6 +94,17 @@ impl Ledger for BatchLedger<'_, '_> {
         Ok(self.caller.rights.may_take_part(key)?)
     }
 
+    fn permit_claim(&self, key: &[u8], is_claim: impl FnOnce() -> bool) -> Result<(), ReadError> {
+        let rights = self.caller.rights;
+        let may_write = rights.may_with_key(Right::Write, key);
+        let permitted = if may_write.is_err() && is_claim() { rights.may_take_part(key) } else { may_write };
+        Ok(permitted?)
+    }
+
+    fn user_added(&self) -> u64 {
+        self.auth.added(self.caller.identity)
+    }
+
     fn lease_ttl(&self, id: LeaseId) -> Option<i64> {
         self.batch.lease_ttl(id)
     }
@@ -123,7 +136,7 @@ impl Ledger for BatchLedger<'_, '_> {
     }
 
     fn grant_lease(&mut self, id: LeaseId, ttl: i64, key: Option<&Bytes>) {
-        self.batch.grant_lease(id, ttl, key, &self.caller.identity.owner());
+        self.batch.grant_lease(id, ttl, key, &self.caller.identity.lease_owner());
     }
 
     fn ends_with(&self, id: LeaseId, key: &Bytes) -> bool {

@@ -33,6 +33,8 @@ pub struct User {
     pub(crate) roles: BTreeSet<String>,
     /// The union of its roles' rights.
     pub(crate) rights: Rights,
+    /// Revision at which the user was added. It tells the user from a deleted one with the same name.
+    pub(crate) added: u64,
     /// Revision at which the user was added or got its password. Earlier logins are invalid.
     pub(crate) since: u64,
 }
@@ -96,6 +98,11 @@ impl Auth {
     #[must_use]
     pub fn is_login_current(&self, user: &str, auth_revision: u64) -> bool {
         self.user(user).is_some_and(|user| user.since <= auth_revision)
+    }
+
+    /// The revision at which the user of an identity was added; zero if the identity is no user.
+    pub(crate) fn added(&self, identity: &Identity) -> u64 {
+        self.user(&identity.user).filter(|_| identity.grant.is_none()).map_or(0, |user| user.added)
     }
 
     /// The password hash of a user whose name is near `name`. A check against it takes as long as a login of an existing user.

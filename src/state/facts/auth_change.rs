@@ -170,7 +170,8 @@ impl Auth {
         since: u64,
     ) {
         let rights = self.rights_of(&roles);
-        let user = User { password: password.as_ref().map(own), roles, rights, since };
+        let added = self.user(&name).map_or(since, |user| user.added);
+        let user = User { password: password.as_ref().map(own), roles, rights, added, since };
         facts.set(name_under(USERS, &name), user_record(&user));
         self.users.insert(name, Arc::new(user));
     }

@@ -4,7 +4,7 @@
 //! name                value
 //! auth/store          enabled:u8 revision:u64
 //! auth/role/NAME      permissions, each access:u8 key:bytes range_end:bytes
-//! auth/user/NAME      has_password:u8 since:u64 password:bytes roles, each bytes
+//! auth/user/NAME      has_password:u8 added:u64 since:u64 password:bytes roles, each bytes
 //!
 //! access    = 0 read, 1 write, 2 both
 //! bytes     = length:u32 octets; integers are big-endian; lists extend to the end of the value
@@ -86,6 +86,7 @@ pub(crate) fn decode_role(record: &Bytes) -> Result<Role, Fault> {
 pub(crate) fn user_record(user: &User) -> Bytes {
     let mut out = BytesMut::new();
     out.put_u8(u8::from(user.password.is_some()));
+    out.put_u64(user.added);
     out.put_u64(user.since);
     put_bytes(&mut out, user.password.as_deref().unwrap_or_default());
     for role in &user.roles {
@@ -98,13 +99,14 @@ pub(crate) fn user_record(user: &User) -> Bytes {
 pub(crate) fn decode_user(record: &Bytes) -> Result<User, Fault> {
     let mut rest = record.clone();
     let has_password = rest.try_get_u8().map_err(|_| DAMAGED)? == 1;
+    let added = rest.try_get_u64().map_err(|_| DAMAGED)?;
     let since = rest.try_get_u64().map_err(|_| DAMAGED)?;
     let password = Some(get_bytes(&mut rest)?).filter(|_| has_password);
     let mut roles = BTreeSet::new();
     while rest.has_remaining() {
         roles.insert(String::from_utf8(get_bytes(&mut rest)?.into()).map_err(|_| DAMAGED)?);
     }
-    Ok(User { password, roles, rights: Rights::default(), since })
+    Ok(User { password, roles, rights: Rights::default(), added, since })
 }
 
 fn put_bytes(out: &mut BytesMut, bytes: &[u8]) {

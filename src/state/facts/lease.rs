@@ -34,7 +34,7 @@ pub struct LeaseInfo {
     pub remaining: i64,
     /// The key with which the lease ends, if it was granted for one.
     pub key: Option<Bytes>,
-    /// The [name](Identity::owner) of the user or subject that owns it. Empty if the cluster granted it to itself, or if
+    /// The [name](Identity::lease_owner) of the user or subject that owns it. Empty if the cluster granted it to itself, or if
     /// authentication was disabled.
     pub owner: String,
 }
@@ -60,9 +60,12 @@ impl Lease {
 
     /// A lease without keys belongs to its owner alone. One with keys belongs to every client that may write all of
     /// them, as in etcd. The owner needs less: a right to each key that it has attached itself, directly or by a recipe.
+    /// Until it has attached one, nothing shows the tenant of the lease. So a token must have the rights of the granting one.
     fn permit(&self, identity: &Identity, rights: &Rights) -> Result<(), Rejection> {
-        if *identity.owner() == *self.owner {
-            return if self.is_within(rights, is_given) { Ok(()) } else { Err(Rejection::PermissionDenied) };
+        if identity.owns(&self.owner) {
+            let has_own_keys = !self.keys.iter().take(GIVEN_KEYS_MAX).all(is_given);
+            let is_own = (has_own_keys || *identity.lease_owner() == *self.owner) && self.is_within(rights, is_given);
+            return if is_own { Ok(()) } else { Err(Rejection::PermissionDenied) };
         }
         if self.keys.is_empty() && !self.owner.is_empty() {
             return Err(Rejection::PermissionDenied);

@@ -1,5 +1,6 @@
 //! Reads of the state at one revision, on any thread.
 
+mod abandon;
 pub(crate) mod count;
 pub(crate) mod hash;
 pub(crate) mod history;

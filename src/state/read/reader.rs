@@ -5,7 +5,7 @@
 //! next read sees that one, at a revision not below the earlier ones.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
@@ -22,6 +22,7 @@ use crate::facts::lease::LeaseInfo;
 use crate::facts::tenants::Tenant;
 use crate::facts::{Facts, alarm, cluster_note, downgrade};
 use crate::layers::{ReadView, Shared};
+use crate::read::abandon::CallerView;
 use crate::read::hash::{self, HashKv};
 use crate::read::history;
 use crate::read::page::{self, Page, PageBounds};
@@ -36,6 +37,7 @@ const LITTLE_GARBAGE: i64 = if cfg!(test) { 4 } else { 10_000 };
 #[derive(Clone)]
 pub struct Reader {
     shared: Arc<ArcSwap<Shared>>,
+    caller: Option<Weak<()>>,
 }
 
 /// Size of the state.
@@ -49,7 +51,15 @@ pub struct Sizes {
 
 impl Reader {
     pub(crate) const fn new(shared: Arc<ArcSwap<Shared>>) -> Self {
-        Self { shared }
+        Self { shared, caller: None }
+    }
+
+    /// Returns a reader and a token. After the token was dropped, the reader's reads of keys end with [`Fault::Abandoned`], also those
+    /// in progress.
+    #[must_use]
+    pub fn for_caller(&self) -> (Self, Arc<()>) {
+        let token = Arc::new(());
+        (Self { shared: Arc::clone(&self.shared), caller: Some(Arc::downgrade(&token)) }, token)
     }
 
     /// The level of the cluster, as of the applied entries.
@@ -103,7 +113,7 @@ impl Reader {
     ///
     /// As [`Self::range`]; [`Rejection::RequestTooLarge`].
     pub fn range_up_to(&self, request: &RangeRequest, bytes_max: usize) -> Result<RangeResponse, ReadError> {
-        let view = ReadView::open(&self.shared.load());
+        let view = self.view();
         let at = view.resolve(request.revision)?;
         let bounds = ReadBounds { bytes_max, ..ReadBounds::NONE };
         let answer = range::read(&KeysAt { view: &view, at }, request, view.revision, bounds)?;
@@ -117,7 +127,7 @@ impl Reader {
     ///
     /// As [`Self::range`].
     pub fn range_within(&self, request: &RangeRequest, keys_max: usize) -> Result<Option<RangeResponse>, ReadError> {
-        let view = ReadView::open(&self.shared.load());
+        let view = self.view();
         let at = view.resolve(request.revision)?;
         let bounds = ReadBounds { cost_max: keys_max, ..ReadBounds::NONE };
         let answer = range::read(&KeysAt { view: &view, at }, request, view.revision, bounds)?;
@@ -130,7 +140,7 @@ impl Reader {
     ///
     /// As [`Self::range`].
     pub fn page(&self, range: &KeyRange, asked: Revision, bounds: PageBounds) -> Result<Page, ReadError> {
-        page::page(&ReadView::open(&self.shared.load()), range, asked, bounds)
+        page::page(&self.view(), range, asked, bounds)
     }
 
     /// Approximate amount of data in a range, without reading it. It can lack a thousand keys and several MiB.
@@ -162,9 +172,8 @@ impl Reader {
     /// When the transaction is not [read-only](TxnRequest::is_read_only): the caller has to check that.
     pub fn read_txn(&self, request: &TxnRequest) -> Result<TxnResponse, ReadError> {
         assert!(request.is_read_only(), "a transaction that writes goes through the log");
-        let shared = self.shared.load();
-        let view = ReadView::open(&shared);
-        txn::execute(&mut WriteBatch::new(&view, &shared.leases), request, false)
+        let view = self.view();
+        txn::execute(&mut WriteBatch::new(&view, &view.shared.leases), request, false)
     }
 
     /// Answers the ranges of a given revision in a transaction that has written: the machine leaves them out. An answer
@@ -174,7 +183,7 @@ impl Reader {
     ///
     /// A fault.
     pub fn answer_past(&self, request: &TxnRequest, response: &mut TxnResponse) -> Result<(), Fault> {
-        txn::answer_past(&ReadView::open(&self.shared.load()), request, response)
+        txn::answer_past(&self.view(), request, response)
     }
 
     /// A key as of `revision`, or of the latest revision if that is zero.
@@ -183,7 +192,7 @@ impl Reader {
     ///
     /// As [`Self::range`].
     pub fn get_at(&self, key: &[u8], revision: Revision) -> Result<Option<KeyValue>, ReadError> {
-        let view = ReadView::open(&self.shared.load());
+        let view = self.view();
         let at = view.resolve(revision)?;
         Ok(view.get(&Bytes::copy_from_slice(key), at)?)
     }
@@ -205,7 +214,7 @@ impl Reader {
     ///
     /// [`Rejection::Compacted`] when `from` is before the compact revision, or a fault.
     pub fn changes(&self, from: Revision, bytes_max: usize) -> Result<Vec<Change>, ReadError> {
-        let view = ReadView::open(&self.shared.load());
+        let view = self.view();
         if from < view.compact_revision {
             return Err(Rejection::Compacted.into());
         }
@@ -235,7 +244,7 @@ impl Reader {
     ///
     /// As [`Self::range`].
     pub fn hash_kv(&self, revision: Revision) -> Result<HashKv, ReadError> {
-        hash::hash_kv(&ReadView::open(&self.shared.load()), revision)
+        hash::hash_kv(&self.view(), revision)
     }
 
     /// A checksum of the whole state, including leases, facts and quotas. Members can compare it if they have applied
@@ -449,12 +458,26 @@ impl Reader {
         self.shared.load().layers.load().memtables().map(|memtable| memtable.bytes()).sum()
     }
 
+    /// Whether a memtable is being flushed, or waits for its flush.
+    #[must_use]
+    pub fn is_flushing(&self) -> bool {
+        self.shared.load().layers.load().frozen.is_some()
+    }
+
     /// The size of the state.
     #[must_use]
     pub fn size(&self) -> Sizes {
         let shared = self.shared.load();
         let total = shared.storage.disk_bytes() + self.unflushed_bytes() as u64;
         Sizes { total, in_use: shared.live_bytes().min(total) }
+    }
+
+    fn view(&self) -> ReadView {
+        let mut view = ReadView::open(&self.shared.load());
+        if let Some(caller) = &self.caller {
+            view.store = Arc::new(CallerView { store: view.store, caller: Weak::clone(caller) });
+        }
+        view
     }
 }
 

@@ -70,7 +70,7 @@ impl Rebuild {
     ///
     /// [`Fault::Damaged`]: the name is invalid.
     pub fn user(&mut self, name: &str, password: Option<Bytes>, roles: BTreeSet<String>) -> Result<(), Fault> {
-        let user = User { password, roles, rights: Rights::default(), since: 0 };
+        let user = User { password, roles, rights: Rights::default(), added: 0, since: 0 };
         self.fact(USERS, name, auth_record::user_record(&user))
     }
 

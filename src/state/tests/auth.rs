@@ -312,6 +312,29 @@ fn a_new_user_does_not_own_the_leases_of_a_deleted_one_with_its_name() {
 }
 
 #[test]
+fn a_new_user_does_not_get_the_answers_of_a_deleted_one_with_its_name() {
+    let mut rig = Rig::in_memory();
+    with_users(&mut rig);
+    let is_executed = |rig: &mut Rig| {
+        let before = rig.reader().revision();
+        allowed(rig, "writer", increment_once("b"));
+        rig.reader().revision() > before
+    };
+    assert!(is_executed(&mut rig));
+    let name = || "writer".to_owned();
+    allowed(&mut rig, ROOT, auth(AuthCommand::UserChangePassword { name: name(), password: bytes("new") }));
+    allowed(&mut rig, ROOT, auth(grant_role("writer", "ro")));
+    rig.flush();
+    rig.restart();
+    assert!(!is_executed(&mut rig), "it is still the same user");
+    for command in [AuthCommand::UserDelete { name: name() }, add_user("writer"), grant_role("writer", "rw")] {
+        allowed(&mut rig, ROOT, auth(command));
+    }
+    assert!(is_executed(&mut rig));
+    assert!(!is_executed(&mut rig), "the new user has an answer of its own");
+}
+
+#[test]
 fn a_login_is_current_until_its_user_gets_another_password() {
     let mut rig = Rig::in_memory();
     with_users(&mut rig);
@@ -394,20 +417,21 @@ fn a_recipe_needs_rights_to_the_keys_that_it_touches() {
     denied(&mut rig, "none", acquire("x/a/", 11));
 }
 
+fn increment_once(key: &str) -> Command {
+    let increment = Increment { key: bytes(key), by: 1, min: None, max: None };
+    let command = Some(Box::new(recipes::Command::Increment(increment)));
+    let (record, lease) = (bytes("z/answer"), LeaseId::new(90));
+    let once = recipes::Idempotent { record, fingerprint: [1; 16], lease, ttl: 60, command };
+    Command::Recipe(recipes::Command::Idempotent(once).encode())
+}
+
 /// Idempotent requests need no further rights: members manage the records of their outcomes.
 #[test]
 fn an_answer_is_kept_where_its_user_may_not_write() {
     let mut rig = Rig::in_memory();
     with_users(&mut rig);
-    let once = |key: &str| {
-        let increment = Increment { key: bytes(key), by: 1, min: None, max: None };
-        let command = Some(Box::new(recipes::Command::Increment(increment)));
-        let (record, lease) = (bytes("z/answer"), LeaseId::new(90));
-        let once = recipes::Idempotent { record, fingerprint: [1; 16], lease, ttl: 60, command };
-        Command::Recipe(recipes::Command::Idempotent(once).encode())
-    };
-    denied(&mut rig, "writer", once("z"));
-    allowed(&mut rig, "writer", once("b"));
+    denied(&mut rig, "writer", increment_once("z"));
+    allowed(&mut rig, "writer", increment_once("b"));
     assert_eq!(rig.keys_of(LeaseId::new(90)), [bytes("z/answer")]);
 }
 

@@ -8,13 +8,13 @@ use model::{
     Revision, Right, RightSet, TxnRequest,
 };
 use recipes::config::{EditDraft, Write};
-use recipes::sync::{Arrive, Increment};
+use recipes::sync::{Arrive, Increment, Nominate};
 use recipes::{
     Campaign, Enqueue, GiveUp, GiveUpExtent, Notice, Notify, OpenSession, Proclaim, Release, Session, SessionRecord,
     contender_key,
 };
 
-use super::auth::{add_user, grant_role};
+use super::auth::{add_role, add_user, allow, grant_role};
 use super::rig::{Rig, bytes, delete, grant, lock, put, put_leased, put_request, read, revoke, span, txn};
 use crate::Outcome;
 
@@ -177,14 +177,14 @@ fn whose_a_session_is_is_kept() {
         let who = member("a");
         ok(&mut rig, &who, acquire(new_session(1)));
         let owner = |rig: &Rig| rig.reader().lease(LeaseId::new(1)).unwrap().owner;
-        assert_eq!(owner(&rig), who.owner());
+        assert_eq!(owner(&rig), who.lease_owner());
         let nobodys = rig.reader().hash().unwrap();
         rig.flush();
         rig.restart();
-        assert_eq!((owner(&rig), rig.reader().hash().unwrap()), (who.owner().into_owned(), nobodys));
+        assert_eq!((owner(&rig), rig.reader().hash().unwrap()), (who.lease_owner().into_owned(), nobodys));
         let mut other = Rig::in_memory();
         other.take_over(&rig);
-        assert_eq!(owner(&other), who.owner());
+        assert_eq!(owner(&other), who.lease_owner());
         let mut unowned = Rig::in_memory();
         ok(&mut unowned, &Identity::default(), acquire(new_session(1)));
         assert_ne!(unowned.reader().hash().unwrap(), nobodys, "members that differ in it differ");
@@ -341,4 +341,76 @@ fn a_repeated_request_shows_its_session_only_with_the_right_to_it() {
     let once = recipe(&recipes::Command::Idempotent(once));
     ok(&mut rig, &member("a"), once.clone());
     denied(&mut rig, &subject("a", &[Right::Write], "/other/"), once);
+}
+
+#[test]
+fn a_lease_without_own_keys_needs_a_token_with_the_rights_of_the_granting_one() {
+    let mut rig = secured();
+    let elsewhere = subject("a", &[Right::Read, Right::Write], "/other/");
+    ok(&mut rig, &member("a"), grant(1));
+    denied(&mut rig, &elsewhere, revoke(1));
+    denied(&mut rig, &elsewhere, put_leased("/other/x", 1));
+    ok(&mut rig, &Identity::cluster(), put_leased("/pay/_notices/1", 1));
+    denied(&mut rig, &elsewhere, revoke(1));
+    ok(&mut rig, &member("a"), acquire(Session::Existing(LeaseId::new(1))));
+    ok(&mut rig, &subject("a", &[Right::TakePart], "/"), revoke(1));
+}
+
+fn claim_and_campaign(prefix: &str, lease: i64) -> [Command; 2] {
+    let session = || Session::Existing(LeaseId::new(lease));
+    let claim = lock(prefix, session(), Enqueue::Enqueue { waiting_max: None });
+    let campaign = Campaign { prefix: bytes(prefix), session: session(), value: Bytes::new(), about: None };
+    [recipe(&claim.into()), recipe(&campaign.into())]
+}
+
+#[test]
+fn the_right_to_take_part_creates_claims_only_in_lines_of_their_kind() {
+    let mut rig = secured();
+    let who = member("a");
+    ok(&mut rig, &who, grant(0xdb));
+    for prefix in ["/pay/schedules/", "/pay/_sessions/", "/pay/queues/q/", "/pay/locks/", "/pay/elections/"] {
+        for command in claim_and_campaign(prefix, 0xdb) {
+            denied(&mut rig, &who, command);
+        }
+    }
+    let [claim, campaign] = claim_and_campaign(LOCK, 0xdb);
+    denied(&mut rig, &who, campaign);
+    ok(&mut rig, &who, claim);
+    let [claim, campaign] = claim_and_campaign("/pay/elections/e/", 0xdb);
+    denied(&mut rig, &who, claim);
+    ok(&mut rig, &who, campaign);
+    let [_, campaign] = claim_and_campaign("/pay/schedules/", 0xdb);
+    ok(&mut rig, &subject("a", &[Right::Read, Right::Write], "/pay/"), campaign);
+}
+
+#[test]
+fn the_right_to_take_part_makes_no_claim_of_another_key() {
+    let mut rig = secured();
+    let who = member("a");
+    ok(&mut rig, &who, grant(0xdb));
+    ok(&mut rig, &Identity::cluster(), put("/pay/data/db", "kept"));
+    let resign = Release { key: bytes("/pay/data/db"), token: Some(rig.reader().revision()) };
+    denied(&mut rig, &who, recipe(&resign.into()));
+    for command in claim_and_campaign("/pay/data/", 0xdb) {
+        denied(&mut rig, &who, command);
+    }
+}
+
+/// A member takes back the claim of a request that loses its rights. So a request without them must get no claim.
+#[test]
+fn a_repeated_claim_that_writes_nothing_needs_the_right_to_take_part() {
+    let mut rig = secured();
+    let may_read = allow("read", model::Access::Read, "/pay/", "/pay0");
+    for command in [add_user("reader"), add_role("read"), may_read, grant_role("reader", "read")] {
+        ok(&mut rig, &Identity::cluster(), Command::Auth(command));
+    }
+    let reader = Identity::of_user("reader".to_owned(), rig.reader().auth().revision());
+    ok(&mut rig, &member("a"), grant(1));
+    let session = Session::Existing(LeaseId::new(1));
+    let nominate = Nominate { prefix: bytes("/pay/priority-elections/e/"), session, value: bytes("{}\n") };
+    for command in claim_and_campaign("/pay/line/", 1).into_iter().chain([recipe(&nominate.into())]) {
+        ok(&mut rig, &member("a"), command.clone());
+        ok(&mut rig, &member("a"), command.clone());
+        denied(&mut rig, &reader, command);
+    }
 }

@@ -1,12 +1,14 @@
 //! The v3election service: campaign, proclaim, resign and observe, with etcd's texts.
 
-use proto::etcdserverpb::{LeaseGrantRequest, LeaseRevokeRequest, RangeRequest};
+use proto::etcdserverpb::{AuthEnableRequest, LeaseGrantRequest, LeaseRevokeRequest, RangeRequest};
 use proto::v3electionpb::election_client::ElectionClient;
 use proto::v3electionpb::{CampaignRequest, LeaderKey, LeaderRequest, LeaderResponse, ProclaimRequest, ResignRequest};
 use tokio::time::{Instant, timeout};
 use tonic::transport::Channel;
 use tonic::{Code, Streaming};
 
+use crate::auth::{add_role, add_user, auth, grant_role};
+use crate::gateway::{read_until, send};
 use crate::support::{Member, PATIENCE, assert_refused, put};
 
 async fn election(member: &Member) -> ElectionClient<Channel> {
@@ -147,5 +149,21 @@ async fn an_observer_sees_leaders_and_never_one_who_waits() {
     waiting.await.expect("no panic").expect("an election");
     let mut late = election(&member).await.observe(of()).await.expect("a stream").into_inner();
     assert_eq!(observed(&mut late).await.0, "two", "a late observer gets the present leader");
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn an_observer_is_asked_to_log_in_when_authentication_is_enabled() {
+    let member = Member::start().await;
+    grant(&member, 1).await;
+    elected(&member, 1, "one").await;
+    let mut stream = send(&member, "/v3/election/observe", "", r#"{"name":"ZQ=="}"#).await;
+    read_until(&mut stream, r#""value":"b25l""#).await;
+    let mut auth = auth(&member).await;
+    auth.user_add(add_user("root")).await.expect("a user");
+    auth.role_add(add_role("root")).await.expect("a role");
+    auth.user_grant_role(grant_role("root", "root")).await.expect("a grant");
+    auth.auth_enable(AuthEnableRequest {}).await.expect("it is on");
+    read_until(&mut stream, r#""http_code":401"#).await;
     member.stop().await;
 }

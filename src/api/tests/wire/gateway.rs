@@ -7,7 +7,7 @@ use tokio::net::TcpStream;
 use crate::support::{Member, PATIENCE, put, read_to_end};
 
 /// Sends `body` to `path`.
-async fn send(member: &Member, path: &str, headers: &str, body: &str) -> TcpStream {
+pub(crate) async fn send(member: &Member, path: &str, headers: &str, body: &str) -> TcpStream {
     let mut stream = member.connect().await;
     let length = body.len();
     let request = format!("POST {path} HTTP/1.1\r\nhost: member\r\nconnection: close\r\ncontent-length: {length}\r\n");
@@ -25,7 +25,7 @@ fn body(answer: &str) -> &str {
 }
 
 /// Reads until `text` has arrived.
-async fn read_until(stream: &mut TcpStream, text: &str) -> String {
+pub(crate) async fn read_until(stream: &mut TcpStream, text: &str) -> String {
     let mut read = Vec::new();
     while !String::from_utf8_lossy(&read).contains(text) {
         let count = tokio::time::timeout(PATIENCE, stream.read_buf(&mut read)).await.expect("it comes").expect("bytes");

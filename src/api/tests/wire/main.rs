@@ -10,6 +10,7 @@ mod encoding;
 mod error_table;
 mod gateway;
 mod kv;
+mod large_messages;
 mod lease;
 mod lock;
 mod maintenance;

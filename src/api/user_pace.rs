@@ -23,27 +23,32 @@ const SLICE: Duration = Duration::from_millis(20);
 /// Ratio of the work to the pause after it. No pause is longer than a slice.
 const WORK_PER_PAUSE: u32 = 8;
 
-/// The pace of each user that has streams or waiting reads.
-#[derive(Debug, Default)]
-pub(crate) struct Paces(Mutex<BTreeMap<String, Weak<Pace>>>);
+/// The pace of each user that has streams or waiting reads, over all APIs. Cheap to clone; all clones share the paces.
+#[derive(Clone, Debug, Default)]
+pub struct Paces(Arc<Mutex<BTreeMap<String, Weak<Pace>>>>);
 
 /// The recent work for one user.
 #[derive(Debug)]
-pub(crate) struct Pace {
+pub struct Pace {
     /// Duration of the work since the last pause, and the end of the last work.
     work: Mutex<(Duration, Instant)>,
     /// Its holder makes the pause. The other tasks wait in order.
     pause: Semaphore,
+    /// Its holder encodes a large message.
+    large: Semaphore,
 }
 
 impl Paces {
-    pub(crate) fn of(&self, user: &str) -> Arc<Pace> {
+    /// The pace of a user.
+    #[must_use]
+    pub fn of(&self, user: &str) -> Arc<Pace> {
         let mut paces = self.0.lock();
         if let Some(pace) = paces.get(user).and_then(Weak::upgrade) {
             return pace;
         }
         paces.retain(|_, pace| pace.strong_count() > 0);
-        let pace = Arc::new(Pace { work: Mutex::new((Duration::ZERO, Instant::now())), pause: Semaphore::new(1) });
+        let work = Mutex::new((Duration::ZERO, Instant::now()));
+        let pace = Arc::new(Pace { work, pause: Semaphore::new(1), large: Semaphore::new(1) });
         paces.insert(user.to_owned(), Arc::downgrade(&pace));
         pace
     }
@@ -51,8 +56,21 @@ impl Paces {
 
 impl Pace {
     /// Runs a request that waits. Such requests of a user work one at a time, because each can move its work to another thread.
-    pub(crate) async fn run<T>(&self, request: impl Future<Output = T>) -> T {
+    pub async fn run<T>(&self, request: impl Future<Output = T>) -> T {
         self.drive(request, true).await
+    }
+
+    /// Runs the encoding of a large message. Those of a user run one at a time. All their time counts as work, because they wait for other
+    /// threads.
+    pub(crate) async fn run_large<T>(&self, encoding: impl Future<Output = T>) -> T {
+        let _only = self.large.acquire().await;
+        if self.pause_due().is_some() {
+            drop(self.turn().await);
+        }
+        let begun = Instant::now();
+        let encoded = encoding.await;
+        self.count(begun, Instant::now());
+        encoded
     }
 
     /// Runs a future. Each of its polls counts as work, and waits for a pause that is due.
@@ -75,7 +93,7 @@ impl Pace {
     }
 
     /// The same response, with each frame of its body as work.
-    pub(crate) fn stream(self: Arc<Self>, response: Response) -> Response {
+    pub fn stream(self: Arc<Self>, response: Response) -> Response {
         response.map(|body| {
             Body::from_stream(futures::stream::unfold(
                 (self, body.into_data_stream()),
@@ -128,6 +146,13 @@ mod tests {
         assert_eq!(paces.of("other").run(async { 7 }).now_or_never(), Some(7));
         futures::future::join_all((0..1000).map(|_| busy.run(async {}))).await;
         assert!(begun.elapsed() >= SLICE / WORK_PER_PAUSE && begun.elapsed() < SLICE, "one pause for all");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn large_messages_of_a_user_take_turns_with_pauses() {
+        let (pace, begun) = (Paces::default().of("busy"), Instant::now());
+        futures::future::join_all((0..2).map(|_| pace.run_large(async { sleep(SLICE).await }))).await;
+        assert!(begun.elapsed() >= 2 * SLICE + SLICE / WORK_PER_PAUSE);
     }
 
     #[tokio::test(start_paused = true)]
