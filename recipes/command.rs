@@ -5,7 +5,7 @@
 //! configuration 50 to 69, HTTP 70 to 79.
 
 use bytes::Bytes;
-use model::{CodecError, Right, Wire, wire};
+use model::{CodecError, KeyRange, Right, Wire, wire};
 
 use crate::config::{
     AckOutcome, Acknowledge, ControlOutcome, ControlRollout, EditDraft, EditOutcome, EndWait, LabelOutcome, MoveLabel,
@@ -216,6 +216,34 @@ impl Command {
     pub fn is_release(encoded: &[u8]) -> bool {
         const RELEASES: [u8; 5] = [Release::TAG, GiveUp::TAG, Leave::TAG, Settle::TAG, StepDown::TAG];
         encoded.first().is_some_and(|tag| RELEASES.contains(tag))
+    }
+
+    /// Whether the command can read and write thousands of keys.
+    #[must_use]
+    pub fn may_take_long(&self) -> bool {
+        match self {
+            Self::SetLatch(_)
+            | Self::DropLatch(_)
+            | Self::Arrive(_)
+            | Self::EditDraft(_)
+            | Self::Publish(_)
+            | Self::MoveLabel(_)
+            | Self::Acknowledge(_)
+            | Self::ControlRollout(_)
+            | Self::EndWait(_) => true,
+            Self::Idempotent(once) => once.command.as_deref().is_some_and(Self::may_take_long),
+            _ => false,
+        }
+    }
+
+    /// The keys that the end of a timer needs, besides the timer itself; `None` for other commands.
+    #[must_use]
+    pub fn keys_of_timer(&self) -> Option<Vec<KeyRange>> {
+        match self {
+            Self::Tick(tick) => Some(tick.keys()),
+            Self::EndWait(end) => Some(vec![KeyRange::prefix(end.set.clone())]),
+            _ => None,
+        }
     }
 
     /// Whether the command takes a message from a queue. Quotas do not apply to it: it writes a temporary key, but

@@ -174,6 +174,9 @@ impl Proclaim {
         };
         Ok(match leader {
             Some(leader) if leader.create_revision == self.term => {
+                ledger.permit_claim(&leader.key, || {
+                    leader.lease.is_some() && ResourceKind::Elections.admits(&leader.key)
+                })?;
                 let leader = write(ledger, Some(&leader), leader.key.clone(), self.value.clone(), leader.lease)?;
                 // A candidate without a lease was written by another client; a record of it would never be deleted.
                 if let Some(about) = self.about.as_ref().filter(|_| leader.lease.is_some()) {

@@ -121,6 +121,7 @@ impl GiveUp {
 
     pub(crate) fn apply<L: Ledger>(&self, ledger: &mut L) -> Result<GiveUpOutcome, L::Fault> {
         let Some(kv) = ledger.get(&self.record)? else { return Ok(GiveUpOutcome::NotHeld) };
+        ledger.permit_claim(&kv.key, || kv.lease.is_some())?;
         let mut record = ClaimRecord::read(&kv.value);
         let token = token_of(&kv, &record, ledger)?;
         if self.token.is_some_and(|meant| meant != token) {

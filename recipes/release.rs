@@ -3,9 +3,9 @@
 use bytes::Bytes;
 use model::{Revision, wire};
 
-use crate::Ledger;
 use crate::invalid::{Invalid, check_key};
 use crate::permission::{Owner, RequiredPermission};
+use crate::{Ledger, ResourceKind};
 
 /// Gives up a claim, whether it holds or waits.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -48,8 +48,9 @@ impl Release {
         let Some(claim) = ledger.get(&self.key)? else {
             return Ok(ReleaseOutcome::NotHeld);
         };
-        // Only claims have tokens. Other keys, such as barriers, need no lease.
-        ledger.permit_claim(&self.key, || self.token.is_none() || claim.lease.is_some())?;
+        // A barrier has no session: every party may release it.
+        ledger
+            .permit_claim(&self.key, || claim.lease.is_some() || ResourceKind::Barriers.name_in(&self.key).is_some())?;
         let current = claim.create_revision;
         if self.token.is_some_and(|token| token != current) {
             return Ok(ReleaseOutcome::Stale { current });

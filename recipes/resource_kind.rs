@@ -93,9 +93,12 @@ impl ResourceKind {
 
     /// Whether a claim of this kind can have this key: it is below a resource of the kind, or in no folder of recipes.
     pub(crate) fn admits(self, key: &[u8]) -> bool {
-        let name =
-            namespace_of(key).and_then(|(_, rest)| rest.strip_prefix(self.folder().as_bytes())?.strip_prefix(b"/"));
-        name.map_or_else(|| !is_managed(key), |name| name.contains(&b'/'))
+        self.name_in(key).map_or_else(|| !is_managed(key), |name| name.contains(&b'/'))
+    }
+
+    /// The rest of a key in the folder of this kind.
+    pub(crate) fn name_in(self, key: &[u8]) -> Option<&[u8]> {
+        namespace_of(key)?.1.strip_prefix(self.folder().as_bytes())?.strip_prefix(b"/")
     }
 
     /// Prefix of the keys that name a namespace's resources of this kind. `None` in namespace `-`, where names have no

@@ -25,8 +25,8 @@ const PARTS_MAX: usize = 64;
 /// number falls.
 const FORGOTTEN_MAX: usize = 2;
 
-/// Maximum size of a rollout that the metrics count.
-const MEASURED_BYTES_MAX: usize = 64 * 1024;
+/// Maximum size of the fields before a rollout's `step`. The label is the only long one.
+const HEAD_BYTES_MAX: usize = 2048;
 
 /// Bound of a rollout. The largest one has 64 steps with 64 labels each, and the keys of the items of two releases.
 const ROLLOUT_BOUND: RecordBound = RecordBound { bytes: usize::MAX, values: 32 * 1024 };
@@ -101,7 +101,7 @@ pub enum RolloutState {
     Aborted,
 }
 
-/// A rollout with its progress.
+/// A rollout with its progress. The fields of its head must come before `step`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rollout {
     /// The release.
@@ -140,6 +140,22 @@ pub struct Rollout {
     /// deleted.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub forgotten: String,
+}
+
+/// The fields of a rollout that the metrics need.
+#[derive(PartialEq, Eq, Deserialize)]
+struct Head {
+    version: u64,
+    state: RolloutState,
+}
+
+impl Head {
+    /// Parses only the beginning of a value. Clients can write large ones, and each member examines every event.
+    fn parse(value: &[u8]) -> Option<Self> {
+        const NEXT: &[u8] = br#","step":"#;
+        let end = value.windows(NEXT.len()).take(HEAD_BYTES_MAX).position(|text| text == NEXT)?;
+        serde_json::from_slice(&[&value[..end], b"}"].concat()).ok()
+    }
 }
 
 /// A rollout in its new state, with the keys that are written with it.
@@ -182,15 +198,12 @@ impl RolloutState {
     /// The state to which an event brings a rollout, if it does.
     #[must_use]
     pub fn reached_by(event: &Event) -> Option<Self> {
-        // Other clients can write large values there, and each member examines every event.
-        let is_rollout = event.kv.key.ends_with(b"/rollout") && event.kv.value.len() <= MEASURED_BYTES_MAX;
-        if event.kind != EventKind::Put || !is_rollout {
+        if event.kind != EventKind::Put || !event.kv.key.ends_with(b"/rollout") {
             return None;
         }
-        let now = Rollout::parse(&event.kv.value)?;
-        let before = event.previous.as_ref().and_then(|previous| Rollout::parse(&previous.value));
-        let has_moved = before.is_none_or(|before| (before.version, before.state) != (now.version, now.state));
-        has_moved.then_some(now.state)
+        let now = Head::parse(&event.kv.value)?;
+        let before = event.previous.as_ref().and_then(|previous| Head::parse(&previous.value));
+        before.is_none_or(|before| before != now).then_some(now.state)
     }
 }
 

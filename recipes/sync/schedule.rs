@@ -11,7 +11,7 @@
 //! - Only a client that may send to the queue can write the schedule. The queue is in the same namespace.
 
 use bytes::Bytes;
-use model::{KeyValue, LeaseId, wire};
+use model::{KeyRange, KeyValue, LeaseId, wire};
 use serde::{Deserialize, Serialize};
 
 use super::keys::below;
@@ -105,12 +105,21 @@ impl Schedule {
     }
 }
 
-/// Prefix of the keys of messages in a queue of the schedule's namespace; `None` if the names are invalid.
-fn messages(schedule: &[u8], queue: &str) -> Option<Bytes> {
+/// Prefix of the keys of all queues in the schedule's namespace; `None` if its key is invalid.
+fn queues(schedule: &[u8]) -> Option<String> {
     let (folder, name) = std::str::from_utf8(schedule).ok()?.rsplit_once('/')?;
     let namespace = folder.strip_suffix("/schedules")?.strip_prefix('/')?;
-    let are_names = [namespace, name, queue].iter().all(|part| !part.is_empty() && !part.contains('/'));
-    are_names.then(|| format!("/{namespace}/queues/{queue}/").into())
+    (is_name(namespace) && is_name(name)).then(|| format!("/{namespace}/queues/"))
+}
+
+/// Prefix of the keys of messages in a queue of the schedule's namespace; `None` if the names are invalid.
+fn messages(schedule: &[u8], queue: &str) -> Option<Bytes> {
+    let queues = queues(schedule)?;
+    is_name(queue).then(|| format!("{queues}{queue}/").into())
+}
+
+fn is_name(part: &str) -> bool {
+    !part.is_empty() && !part.contains('/')
 }
 
 /// The timer of a schedule.
@@ -179,8 +188,14 @@ impl Tick {
     ///
     /// The key is not one of a schedule.
     pub fn check(&self) -> Result<(), Invalid> {
-        messages(&self.key, "any").ok_or(Invalid::BadName)?;
+        queues(&self.key).ok_or(Invalid::BadName)?;
         check_key(&timer_key(&self.key))
+    }
+
+    /// The keys of the schedule, and of the queues that it can name.
+    pub(crate) fn keys(&self) -> Vec<KeyRange> {
+        let queues = queues(&self.key).map(|queues| KeyRange::prefix(queues.into()));
+        queues.into_iter().chain([KeyRange::Single(self.key.clone())]).collect()
     }
 
     pub(crate) fn apply<L: Ledger>(&self, ledger: &mut L) -> Result<ScheduleOutcome, L::Fault> {

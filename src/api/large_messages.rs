@@ -5,6 +5,8 @@
 //! stream ends. A task encodes it within the memory of the client's address and at the pace of its user, and the body
 //! of the response takes the result. It is a separate task, because the stream of a client that does not read is not
 //! polled, and would keep its turn.
+//!
+//! Small messages go to tonic. If they are compressed or translated afterwards, they count in the pace of their user too.
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
@@ -13,19 +15,21 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, Waker};
+use std::time::Duration;
 
 use bytes::Bytes;
 use http_body::Body;
-use node::beside_other_tasks;
+use model::{Event, KeyValue};
+use node::{Selection, WatchEvents, beside_other_tasks};
 use parking_lot::Mutex;
 use prost::Message;
 use tokio_util::task::AbortOnDropHandle;
 use tonic::codec::{CompressionEncoding, EncodeBody, EncodeBuf, Encoder};
 use tonic::{Extensions, Response, Status};
 
-use crate::connection::response_memory::ResponseMemory;
+use crate::connection::response_memory::{LargeShare, ResponseMemory};
 use crate::gateway::JsonLines;
-use crate::user_pace::Pace;
+use crate::user_pace::{Pace, Paces};
 
 /// Size in bytes from which a message of a stream is large.
 const LARGE_BYTES: usize = 32 * 1024;
@@ -36,6 +40,10 @@ const MANY_EVENTS_IN_JSON: usize = 50;
 
 /// Size in bytes from which a message is encoded beside the other tasks. Encoding it takes about a millisecond.
 const LONG_ENCODING_BYTES: usize = 1024 * 1024;
+
+/// Estimated time to compress or translate a small message, and the time that each of its KiB adds.
+const MESSAGE_WORK: Duration = Duration::from_micros(100);
+const KIB_WORK: Duration = Duration::from_micros(40);
 
 /// Marks a response whose only message takes long to encode, in its extensions.
 #[derive(Clone, Copy, Debug)]
@@ -48,13 +56,20 @@ pub(crate) struct LargeMessages(Arc<Shared>);
 #[derive(Debug)]
 struct Shared {
     memory: ResponseMemory,
-    pace: Mutex<Arc<Pace>>,
+    user: Mutex<User>,
     compression: Option<CompressionEncoding>,
     /// The translation, if the stream is one of the gateway.
     json: Option<JsonLines>,
     /// Whether `encoded` waits for the body. With it, a stream of small messages takes no lock.
     is_ready: AtomicBool,
     encoded: Mutex<Bytes>,
+}
+
+/// What the streams of a user have in common.
+#[derive(Clone, Debug)]
+struct User {
+    pace: Arc<Pace>,
+    share: Arc<LargeShare>,
 }
 
 /// Encodes messages for tonic, which frames and compresses them.
@@ -70,11 +85,12 @@ impl LargeAnswer {
 }
 
 impl LargeMessages {
-    /// The way for the answers to a request with these extensions.
-    pub(crate) fn new(extensions: &Extensions, compression: Option<CompressionEncoding>, pace: Arc<Pace>) -> Self {
+    /// The way for the answers to a request with these extensions. Its client is not identified yet.
+    pub(crate) fn new(extensions: &Extensions, compression: Option<CompressionEncoding>, paces: &Paces) -> Self {
+        let memory = extensions.get::<ResponseMemory>().cloned().unwrap_or_default();
         Self(Arc::new(Shared {
-            memory: extensions.get::<ResponseMemory>().cloned().unwrap_or_default(),
-            pace: Mutex::new(pace),
+            user: Mutex::new(User { pace: paces.of(""), share: memory.share_of("") }),
+            memory,
             compression,
             json: extensions.get::<JsonLines>().cloned(),
             is_ready: AtomicBool::new(false),
@@ -82,9 +98,10 @@ impl LargeMessages {
         }))
     }
 
-    /// Sets the pace of a stream that has identified its user.
-    pub(crate) fn set_pace(&self, pace: Arc<Pace>) {
-        *self.0.pace.lock() = pace;
+    /// Sets the user of a stream that has identified it.
+    pub(crate) fn set_user(&self, paces: &Paces, user: &str) {
+        let user = User { pace: paces.of(user), share: self.0.memory.share_of(user) };
+        *self.0.user.lock() = user;
     }
 
     /// Whether a message has to take this way.
@@ -92,9 +109,25 @@ impl LargeMessages {
         message.encoded_len() >= LARGE_BYTES
     }
 
-    /// Whether a message with this number of events has to take this way.
-    pub(crate) fn are_many(&self, events: usize) -> bool {
-        events >= if self.are_json() { MANY_EVENTS_IN_JSON } else { MANY_EVENTS }
+    /// Whether a message with these events has to take this way.
+    pub(crate) fn are_large(&self, events: &WatchEvents) -> bool {
+        let many = if self.are_json() { MANY_EVENTS_IN_JSON } else { MANY_EVENTS };
+        let size = |kv: &KeyValue| kv.key.len() + kv.value.len();
+        let previous = |event: &Event| event.previous.as_ref().filter(|_| events.prev_kv).map_or(0, size);
+        events.selections().iter().map(Selection::len).sum::<usize>() >= many
+            || events.iter().map(|event| size(&event.kv) + previous(event)).sum::<usize>() >= LARGE_BYTES
+    }
+
+    /// Whether small messages are compressed or translated, and so have to [wait for their pace](Self::pace_small).
+    pub(crate) fn are_small_costly(&self) -> bool {
+        self.0.compression.is_some() || self.are_json()
+    }
+
+    /// Waits until the pace of the user allows a small message of this size.
+    pub(crate) async fn pace_small(&self, bytes: usize) {
+        let pace = Arc::clone(&self.0.user.lock().pace);
+        let kib = u32::try_from(bytes / 1024).expect("a small message");
+        pace.announce(MESSAGE_WORK + KIB_WORK * kib).await;
     }
 
     /// Whether the messages become lines of JSON instead of frames of gRPC.
@@ -111,11 +144,13 @@ impl LargeMessages {
         &self,
         make: impl FnOnce() -> VecDeque<M> + Send + 'static,
     ) -> Result<usize, Status> {
-        let (shared, pace) = (Arc::clone(&self.0), Arc::clone(&self.0.pace.lock()));
+        let (shared, User { pace, share }) = (Arc::clone(&self.0), self.0.user.lock().clone());
         let encoding = AbortOnDropHandle::new(tokio::spawn(async move {
+            // A message waits for the share of its user without the turn of the address, which other users need.
+            let turn_of_user = share.turn().await;
             let turn = shared.memory.turn_of_large().await;
             let (count, encoded) = pace.run_large(async { shared.encode(make()).await }).await?;
-            Ok::<_, Status>((count, turn.admit(encoded).await))
+            Ok::<_, Status>((count, turn_of_user.admit(turn.admit(encoded).await).await))
         }));
         let (count, encoded) = encoding.await.map_err(|_| Status::internal("a message was not encoded"))??;
         *self.0.encoded.lock() = encoded;
@@ -179,7 +214,30 @@ mod tests {
     use tokio::time::timeout;
 
     use super::*;
-    use crate::user_pace::Paces;
+
+    /// The bytes of a large message, as the body of its stream takes them.
+    async fn taken(large: LargeMessages) -> Bytes {
+        let mut sending = pin!(large.send(|| VecDeque::from([vec![7_u8; LARGE_BYTES]])));
+        poll_fn(|cx| {
+            assert!(sending.poll_unpin(cx).is_pending());
+            large.take().map_or(Poll::Pending, Poll::Ready)
+        })
+        .await
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_user_who_does_not_read_holds_up_no_other_user_of_the_address() {
+        let (paces, mut address, patience) = (Paces::default(), Extensions::new(), Duration::from_secs(60));
+        address.insert(ResponseMemory::new(20 * LARGE_BYTES));
+        let stream = |user: &str| {
+            let large = LargeMessages::new(&address, None, &paces);
+            large.set_user(&paces, user);
+            tokio::spawn(taken(large))
+        };
+        let mut unread = pin!(futures::future::join_all((0..20).map(|_| stream("slow"))));
+        assert!(timeout(patience, &mut unread).await.is_err());
+        timeout(patience, stream("other")).await.expect("room for another user").unwrap();
+    }
 
     /// The time is paused, so a timeout ends only when all tasks wait.
     #[tokio::test(start_paused = true)]
@@ -192,7 +250,7 @@ mod tests {
         };
         // The bytes of a new stream, as its body takes them.
         let stream = |address: &Extensions| {
-            let (large, made) = (LargeMessages::new(address, None, paces.of("user")), Arc::clone(&made));
+            let (large, made) = (LargeMessages::new(address, None, &paces), Arc::clone(&made));
             tokio::spawn(async move {
                 let mut sending = pin!(large.send(move || {
                     made.fetch_add(1, Ordering::Relaxed);

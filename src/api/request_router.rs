@@ -134,13 +134,12 @@ impl Routes {
         } else {
             settle_encoding(request.headers_mut()).and_then(|()| share.ok_or_else(too_many_requests))
         };
-        let response =
-            match admitted {
-                Ok(share) => self.grpc.call(request.map(|body| {
-                    Inbound::new(Either::Left(body), self.message_bytes_max, received.clone(), Some(share))
-                })),
-                Err(refused) => Box::pin(std::future::ready(Ok(refused.into_http()))),
-            };
+        let response = match admitted {
+            Ok(share) => self.grpc.call(request.map(|body| {
+                Inbound::new(Either::Left(body), &path, self.message_bytes_max, received.clone(), Some(share))
+            })),
+            Err(refused) => Box::pin(std::future::ready(Ok(refused.into_http()))),
+        };
         Pending::Grpc { path, response, sent: sent.clone() }
     }
 

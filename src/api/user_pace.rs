@@ -73,6 +73,15 @@ impl Pace {
         encoded
     }
 
+    /// Waits for a pause that is due, and counts work that follows where it cannot be measured.
+    pub(crate) async fn announce(&self, work: Duration) {
+        if self.pause_due().is_some() {
+            drop(self.turn().await);
+        }
+        let now = Instant::now();
+        self.count(now, now + work);
+    }
+
     /// Runs a future. Each of its polls counts as work, and waits for a pause that is due.
     async fn drive<T>(&self, future: impl Future<Output = T>, is_exclusive: bool) -> T {
         let mut future = pin!(future);

@@ -53,7 +53,7 @@ pub use claims::claim_outcome::{Claim, ClaimOutcome, Session};
 pub use claims::claim_request::{ClaimRequest, SessionRequest};
 pub use claims::claimable::Claimable;
 pub use claims::contender_limit::LINE_KEYS_MAX;
-pub use claims::session_feed::{SessionFact, SessionFeed};
+pub use claims::session_feed::{SessionChange, SessionFact, SessionFeed};
 pub use cluster_health::{ClusterHealth, MemberHealth};
 pub use config::{AutoCompaction, ClusterState, Config, InitialCluster, PeerListen, PeerTls, QUOTA_BYTES, Upkeep};
 pub use consensus::{

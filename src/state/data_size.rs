@@ -19,7 +19,7 @@ impl DataSize {
     pub const USER_KIB_MAX: i64 = if cfg!(test) { 500 } else { 100_000 };
 
     /// Maximum [`Self::keys`] of a lease to which a user other than root attaches keys. The end of the lease reads them one by one.
-    pub const USER_LEASE_KEYS_MAX: i64 = if cfg!(test) { 500 } else { 50_000 };
+    pub const USER_LEASE_KEYS_MAX: i64 = if cfg!(test) { 500 } else { 20_000 };
 
     /// Duration of the work with this data: one for each key, and one for each KiB of large values.
     #[must_use]

@@ -27,6 +27,7 @@ use crate::matches::{Matches, selections};
 use crate::message::{Selection, Selections, WatchEvents, WatchMessage};
 use crate::queue::StreamQueue;
 use crate::recent_changes::{CHANGES_MAX, RecentChanges, size_of_change};
+use crate::scanned_memory::ScannedMemory;
 use crate::slab::{Key, Slab};
 use crate::watcher::{Position, Stream, WaitingWatchers, Watcher};
 
@@ -60,6 +61,7 @@ pub(crate) struct Engine {
     served: VecDeque<Key<Stream>>,
     /// Watchers that wait for a scan of the history.
     remote: WaitingWatchers,
+    scanned_memory: ScannedMemory,
     /// Streams that requested progress.
     asking: Vec<Key<Stream>>,
     matches: Matches<Key<Watcher>>,
@@ -81,6 +83,7 @@ impl Engine {
             to_visit: VecDeque::new(),
             served: VecDeque::new(),
             remote: WaitingWatchers::new(),
+            scanned_memory: ScannedMemory::default(),
             asking: Vec::new(),
             matches: Matches::new(),
         }
@@ -151,6 +154,7 @@ impl Engine {
                 revision,
                 prev_kv: watcher.prev_kv,
                 selections: Selections::One(selection),
+                charge: None,
             };
             if stream.queue.push(WatchMessage::Events(events), bytes) {
                 watcher.is_quiet = false;

@@ -7,6 +7,7 @@
 
 use std::cmp::Ordering;
 use std::collections::{BTreeSet, HashMap};
+use std::hash::{BuildHasher, RandomState};
 
 use bytes::Bytes;
 use model::KeyRange;
@@ -16,8 +17,10 @@ pub(crate) struct IntervalIndex<V> {
     nodes: Vec<Node<V>>,
     vacant: Vec<u32>,
     root: u32,
-    /// State of the generator of priorities.
-    random: u32,
+    /// Secret of the priorities. A client that could predict them could make the tree a chain.
+    random: RandomState,
+    /// Number of priorities so far.
+    drawn: u64,
 }
 
 /// No node.
@@ -44,7 +47,14 @@ enum Values<V> {
 
 impl<V: Copy + Ord> IntervalIndex<V> {
     pub(crate) fn new() -> Self {
-        Self { singles: HashMap::new(), nodes: Vec::new(), vacant: Vec::new(), root: NIL, random: 0x9e37_79b9 }
+        Self {
+            singles: HashMap::new(),
+            nodes: Vec::new(),
+            vacant: Vec::new(),
+            root: NIL,
+            random: RandomState::new(),
+            drawn: 0,
+        }
     }
 
     /// Adds a value with its range. The range must not be empty, and must not have this value yet.
@@ -88,7 +98,7 @@ impl<V: Copy + Ord> IntervalIndex<V> {
         }
     }
 
-    /// Calls `found` for every value whose range holds `key`.
+    /// Calls `found` for every value whose range holds `key`. The order does not depend on the random shape of the tree.
     pub(crate) fn visit(&self, key: &[u8], mut found: impl FnMut(V)) {
         if let Some(values) = self.singles.get(key) {
             values.visit(&mut found);
@@ -138,12 +148,9 @@ impl<V: Copy + Ord> IntervalIndex<V> {
         place
     }
 
-    /// The next number of a xorshift generator: cheap, and not predictable from the ranges, which clients choose.
     fn next_priority(&mut self) -> u32 {
-        self.random ^= self.random << 13;
-        self.random ^= self.random >> 17;
-        self.random ^= self.random << 5;
-        self.random
+        self.drawn += 1;
+        (self.random.hash_one(self.drawn) >> 32) as u32
     }
 
     /// Splits a subtree into the nodes before `pivot` and those after it. `pivot` is not part of the subtree.

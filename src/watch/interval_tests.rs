@@ -103,3 +103,22 @@ fn many_ranges_in_order_make_no_deep_tree() {
     assert!(height < 64, "height {height}, when 15 would be perfect");
     assert_eq!(found(&index, b"00012345x"), [12_345]);
 }
+
+#[test]
+fn the_priorities_of_one_index_do_not_make_a_chain_of_another() {
+    let mut known = IntervalIndex::<usize>::new();
+    let mut index = IntervalIndex::new();
+    let mut starts = Vec::new();
+    for nth in 0..1000 {
+        let start = Bytes::from(format!("{:010} {nth}", known.next_priority()));
+        index.insert(&KeyRange::From(start.clone()), nth);
+        starts.push((start, nth));
+    }
+    let height = check_subtree(&index, index.root);
+    assert!(height < 64, "height {height}");
+
+    starts.sort_unstable();
+    let mut visited = Vec::new();
+    index.visit(b"~", |value| visited.push(value));
+    assert!(visited.iter().eq(starts.iter().map(|(_, nth)| nth)), "the order of the ranges, in any shape");
+}

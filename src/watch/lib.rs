@@ -25,6 +25,7 @@ mod queue;
 mod recent_changes;
 mod request;
 mod scan;
+mod scanned_memory;
 mod slab;
 mod stream;
 mod watcher;

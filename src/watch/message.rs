@@ -10,6 +10,8 @@ use std::sync::Arc;
 use model::{Event, Revision};
 use thiserror::Error;
 
+use crate::scanned_memory::Charge;
+
 /// One message of a stream, in the order in which it must reach the client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum WatchMessage {
@@ -77,6 +79,8 @@ pub struct WatchEvents {
     /// Whether the watcher requested [`Event::previous`]. If not, leave it out of the answer, even if it is present.
     pub prev_kv: bool,
     pub(crate) selections: Selections,
+    /// The memory of events from the history.
+    pub(crate) charge: Option<Arc<Charge>>,
 }
 
 impl WatchEvents {

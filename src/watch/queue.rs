@@ -39,6 +39,8 @@ pub(crate) struct StreamQueue {
 
 #[derive(Debug, Default)]
 struct State {
+    /// The name under which events from the history count.
+    reader: Option<Arc<str>>,
     requests: VecDeque<Request>,
     messages: VecDeque<Queued>,
     bytes: usize,
@@ -79,6 +81,10 @@ impl StreamQueue {
             has_message: Notify::new(),
             takes_request: Notify::new(),
         })
+    }
+
+    pub(crate) fn set_reader(&self, name: Arc<str>) {
+        self.state.lock().reader = Some(name);
     }
 
     /// Wakes the hub for this stream.
@@ -142,19 +148,25 @@ impl StreamQueue {
 
     /// Closes the queue of a dropped stream, and wakes the hub to remove the stream.
     pub(crate) fn close(self: &Arc<Self>) {
-        {
+        let unread = {
             let mut state = self.state.lock();
             state.is_closed = true;
-            state.messages = VecDeque::new();
             state.requests = VecDeque::new();
             state.bytes = 0;
-        }
+            mem::take(&mut state.messages)
+        };
+        // Without the lock, because dropping a message can wake streams.
+        drop(unread);
         self.wake_hub();
     }
 }
 
 /// Methods for the hub.
 impl StreamQueue {
+    pub(crate) fn reader(&self) -> Option<Arc<str>> {
+        self.state.lock().reader.clone()
+    }
+
     /// Notes that the hub took the stream from its list. From now on, the stream may wake the hub again.
     pub(crate) fn mark_unlisted(&self) {
         self.state.lock().is_listed = false;

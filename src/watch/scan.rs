@@ -40,6 +40,8 @@ pub(crate) struct Scanned {
     pub(crate) revision: Revision,
     /// First revision that the scan did not check.
     pub(crate) next: Revision,
+    /// Memory of all changes that were read. The findings share it.
+    pub(crate) bytes: usize,
     pub(crate) findings: Vec<(Key<Watcher>, Finding)>,
 }
 
@@ -73,13 +75,14 @@ impl Scan {
             self.0.iter().map(|target| (target.watcher, target.finding(compacted))).collect();
         let revision = history.revision();
         let Some(from) = self.0.iter().map(|target| target.next).filter(|next| *next >= compacted).min() else {
-            return Ok(Scanned { revision, next: compacted, findings });
+            return Ok(Scanned { revision, next: compacted, bytes: 0, findings });
         };
         let mut changes = history.changes(from, BYTES_MAX)?;
         let index = self.index(compacted);
         complete(&mut changes, |change| self.look_at(history, &index, change, &mut findings))?;
         let next = end(&changes, from, revision);
-        Ok(Scanned { revision: revision.max(next.previous()), next, findings })
+        let bytes = changes.iter().map(size_of_change).sum();
+        Ok(Scanned { revision: revision.max(next.previous()), next, bytes, findings })
     }
 
     fn index(&self, compacted: Revision) -> IntervalIndex<usize> {

@@ -24,6 +24,12 @@ impl WatchStream {
         Self { queue, counters }
     }
 
+    /// Names the client. Streams with the same name share a limit of memory for unsent events from the history. At the limit, their watchers
+    /// that need the history wait. A stream without a name has no such limit.
+    pub fn set_reader(&self, name: &str) {
+        self.queue.set_reader(name.into());
+    }
+
     /// Requests a watcher: [`WatchMessage::Created`] or [`WatchMessage::CreateRefused`] follows.
     ///
     /// # Cancel safety

@@ -253,7 +253,7 @@ const BOUNDS: &[(&str, &str, &[&str])] = &[
         &["MEMBERS_BYTES_MAX: usize = 32 * 1024 * 1024;"],
     ),
     (
-        "an export of configurations | 32 MiB; 64 MiB for a file in YAML",
+        "an export of configurations | 32 MiB; 64 MiB as YAML",
         "src/rest/config/transfer/mod.rs",
         &["EXPORT_BYTES_MAX: usize = 32 * 1024 * 1024;"],
     ),
@@ -311,11 +311,16 @@ const BOUNDS: &[(&str, &str, &[&str])] = &[
         &["LIMITED_COST_MAX: usize = COST_MAX - COST_MAX / 5;"],
     ),
     (
-        "data attached to a lease | 50,000 keys and 100,000 KiB",
+        "notices and leaderships on the leases that the puts of a transaction name, if its user is not root | 10,000",
+        "src/state/facts/lease.rs",
+        &["PASSED_KEYS_MAX: usize = if cfg!(test) { 20 } else { 10_000 };"],
+    ),
+    (
+        "data attached to a lease | 20,000 keys and 100,000 KiB",
         "src/state/data_size.rs",
         &[
             "USER_KIB_MAX: i64 = if cfg!(test) { 500 } else { 100_000 };",
-            "KEYS_MAX: i64 = if cfg!(test) { 500 } else { 50_000 };",
+            "KEYS_MAX: i64 = if cfg!(test) { 500 } else { 20_000 };",
         ],
     ),
     (

@@ -50,6 +50,19 @@ fn an_event_shows_the_state_that_a_rollout_reaches() {
 }
 
 #[test]
+fn only_the_beginning_of_a_rollout_is_parsed_for_its_state() {
+    let kv = |label: &str, rest: &str| {
+        let value = format!(r#"{{"version":2,"label":"{label}","state":"paused","step":{rest}"#);
+        KeyValue { key: below(SET, b"rollout"), value: value.into(), ..KeyValue::default() }
+    };
+    let reached = |previous, kv| RolloutState::reached_by(&Event { kind: EventKind::Put, kv, previous });
+    let (long, paused) = ("x".repeat(100_000), Some(RolloutState::Paused));
+    assert_eq!(reached(None, kv("live", &long)), paused);
+    assert_eq!(reached(Some(kv("live", &long)), kv("live", "0}")), None);
+    assert_eq!(reached(Some(kv(&long, "0}")), kv("live", "0}")), paused, "the earlier value is foreign");
+}
+
+#[test]
 fn failures_halt_or_roll_back() {
     for (on_failure, state) in
         [(OnFailure::Halt, RolloutState::Halted), (OnFailure::Rollback, RolloutState::RolledBack)]

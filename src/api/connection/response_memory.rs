@@ -2,11 +2,14 @@
 //! never, and keep idle streams and watchers open.
 //!
 //! Large messages of streams get half of the limit, and wait for it. So they end no stream, and cause no refusal.
+//! A user gets half of that, so that its unread streams do not hold up the other users of the address.
 
-use std::sync::Arc;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Weak};
 
 use bytes::{Buf, Bytes};
 use node::{Exceeded, MemoryBudget, MemoryReservation};
+use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit};
 
 /// Maximum number of bytes of one address. Beyond that, its requests are refused.
@@ -26,22 +29,23 @@ pub(crate) struct ResponseMemory(Arc<Shared>);
 #[derive(Debug)]
 struct Shared {
     budget: MemoryBudget,
-    large: LargeShare,
+    large: Arc<LargeShare>,
+    users: Mutex<BTreeMap<String, Weak<LargeShare>>>,
 }
 
-/// The share of large messages of streams.
+/// The share of large messages of streams, for an address or for one of its users.
 #[derive(Debug)]
-struct LargeShare {
+pub(crate) struct LargeShare {
     turn: Semaphore,
     /// A permit for each free byte.
     free: Arc<Semaphore>,
     bytes_max: u32,
 }
 
-/// The right to encode a large message. An address has one, so at most one message is beyond its share.
+/// The right to encode a large message. A share has one, so at most one message is beyond it.
 #[derive(Debug)]
 pub(crate) struct TurnOfLarge<'a> {
-    share: &'a LargeShare,
+    share: &'a Arc<LargeShare>,
     _turn: SemaphorePermit<'a>,
 }
 
@@ -49,6 +53,8 @@ pub(crate) struct TurnOfLarge<'a> {
 struct Admitted {
     encoded: Bytes,
     _part: OwnedSemaphorePermit,
+    /// A user keeps the same share as long as a message counts in it.
+    _share: Arc<LargeShare>,
 }
 
 /// Bytes for a client. They count until the connection has sent them.
@@ -67,16 +73,31 @@ impl Default for ResponseMemory {
 impl ResponseMemory {
     /// The memory of an address with this limit.
     pub(crate) fn new(bytes_max: usize) -> Self {
-        let half = u32::try_from(bytes_max / 2).expect("a limit of a few GiB at most");
-        let large =
-            LargeShare { turn: Semaphore::new(1), free: Arc::new(Semaphore::new(bytes_max / 2)), bytes_max: half };
-        Self(Arc::new(Shared { budget: MemoryBudget::new(bytes_max), large }))
+        let large = LargeShare::new(bytes_max / 2);
+        Self(Arc::new(Shared { budget: MemoryBudget::new(bytes_max), large, users: Mutex::default() }))
     }
 
-    /// Waits until the earlier large messages are admitted.
+    /// Waits until the earlier large messages of the address are admitted.
     pub(crate) async fn turn_of_large(&self) -> TurnOfLarge<'_> {
-        let turn = self.0.large.turn.acquire().await.expect("the semaphore is never closed");
-        TurnOfLarge { share: &self.0.large, _turn: turn }
+        self.0.large.turn().await
+    }
+
+    /// The share of a user. Without authentication there are no other users to leave room for.
+    pub(crate) fn share_of(&self, user: &str) -> Arc<LargeShare> {
+        let mut users = self.0.users.lock();
+        if let Some(share) = users.get(user).and_then(Weak::upgrade) {
+            return share;
+        }
+        users.retain(|_, share| share.strong_count() > 0);
+        let all = self.0.large.bytes_max as usize;
+        let share = LargeShare::new(if user.is_empty() { all } else { all / 2 });
+        users.insert(user.to_owned(), Arc::downgrade(&share));
+        share
+    }
+
+    /// A name for a user at this address. No other address has it while this memory exists.
+    pub(crate) fn name_of(&self, user: &str) -> String {
+        format!("{:p} {user}", self.0)
     }
 
     /// An empty part.
@@ -95,12 +116,24 @@ impl ResponseMemory {
     }
 }
 
+impl LargeShare {
+    fn new(bytes: usize) -> Arc<Self> {
+        let bytes_max = u32::try_from(bytes).expect("a limit of a few GiB at most");
+        Arc::new(Self { turn: Semaphore::new(1), free: Arc::new(Semaphore::new(bytes)), bytes_max })
+    }
+
+    /// Waits until the earlier large messages are admitted.
+    pub(crate) async fn turn(self: &Arc<Self>) -> TurnOfLarge<'_> {
+        TurnOfLarge { share: self, _turn: self.turn.acquire().await.expect("the semaphore is never closed") }
+    }
+}
+
 impl TurnOfLarge<'_> {
     /// Waits until the share has room for a message, or is empty. The returned bytes count until they are dropped.
     pub(crate) async fn admit(self, encoded: Bytes) -> Bytes {
         let bytes = u32::try_from(encoded.len()).unwrap_or(u32::MAX).min(self.share.bytes_max);
         let part = Arc::clone(&self.share.free).acquire_many_owned(bytes).await.expect("the semaphore is never closed");
-        Bytes::from_owner(Admitted { encoded, _part: part })
+        Bytes::from_owner(Admitted { encoded, _part: part, _share: Arc::clone(self.share) })
     }
 }
 

@@ -97,8 +97,13 @@ impl Gateway {
             parts.extensions.insert(JsonLines { output: route.output.clone(), sent: traffic.sent.clone() });
         }
         let messages = Either::Right(requests::translate(route, body, *message_bytes_max).await?);
-        let mut request =
-            http::Request::new(Inbound::new(messages, *message_bytes_max, traffic.received.clone(), None));
+        let mut request = http::Request::new(Inbound::new(
+            messages,
+            route.grpc_path.path(),
+            *message_bytes_max,
+            traffic.received.clone(),
+            None,
+        ));
         *request.method_mut() = http::Method::POST;
         *request.version_mut() = http::Version::HTTP_2;
         *request.uri_mut() = route.grpc_path.clone();

@@ -17,6 +17,9 @@ pub(crate) trait Conversation: Send + 'static {
     /// The type of an answer.
     type Answer: Message + 'static;
 
+    /// Whether small answers that are costly to send keep the pace of their user. One write can cause thousands.
+    const IS_PACED: bool = true;
+
     /// The next answer; `None` at the end. It is not called again after the end or an error.
     fn next(&mut self, call: &StreamCall) -> impl Future<Output = Result<Option<Self::Answer>, Status>> + Send;
 }
@@ -51,6 +54,9 @@ fn stream<C: Conversation>(
                     }
                 }
                 Ok(Some(answer)) => {
+                    if C::IS_PACED && large.are_small_costly() {
+                        Box::pin(large.pace_small(answer.encoded_len())).await;
+                    }
                     call.sent();
                     return Some((Ok(answer), Some(state)));
                 }
@@ -65,4 +71,35 @@ fn stream<C: Conversation>(
         Some((Err(status), None))
     })
     .boxed()
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt;
+    use tonic::Extensions;
+    use tonic::codec::CompressionEncoding::Gzip;
+
+    use super::*;
+    use crate::calls::Calls;
+    use crate::methods::Method;
+    use crate::user_pace::Paces;
+
+    struct Endless;
+
+    impl Conversation for Endless {
+        type Answer = Vec<u8>;
+
+        async fn next(&mut self, _: &StreamCall) -> Result<Option<Vec<u8>>, Status> {
+            Ok(Some(vec![7; 31_000]))
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn small_answers_pause_only_if_they_are_compressed() {
+        for compression in [None, Some(Gzip)] {
+            let large = LargeMessages::new(&Extensions::new(), compression, &Paces::default());
+            let answers = stream(Endless, Calls::new(&Arc::default()).stream(Method::Watch), large);
+            assert_eq!(answers.take(100).count().now_or_never().is_none(), compression.is_some());
+        }
+    }
 }

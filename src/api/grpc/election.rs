@@ -6,11 +6,12 @@
 //! - Refusals have etcd's texts and the code Unknown, as etcd's service sends them.
 
 use model::{
-    Compare, CompareResult, KeyRange, KeyValue, LeaseId, Op, Operand, PutRequest, RangeRequest, Rejection, Revision,
-    SortOrder, SortTarget, TxnRequest,
+    Compare, CompareResult, Identity, KeyRange, KeyValue, LeaseId, Op, Operand, PutRequest, RangeRequest, Rejection,
+    Revision, SortOrder, SortTarget, TxnRequest,
 };
 use node::{CampaignRequest, ClaimOutcome, Error, KeyFollower, SessionRequest};
 use proto::v3electionpb as pb;
+use recipes::{Proclaim, ProclaimOutcome};
 use tokio::task::yield_now;
 use tonic::codegen::BoxStream;
 use tonic::{Request, Status};
@@ -18,7 +19,7 @@ use tonic::{Request, Status};
 use crate::convert;
 use crate::grpc::conversation::{Conversation, StreamCall};
 use crate::grpc::leader::StreamEnd;
-use crate::grpc::recipe::{AS_LONG_AS_IT_TAKES, claimant, prefix_of, status};
+use crate::grpc::recipe::{AS_LONG_AS_IT_TAKES, claimant, needs_recipe, prefix_of, status};
 use crate::grpc::service_context::{Answer, ServiceContext};
 use crate::methods::Method;
 
@@ -78,6 +79,24 @@ impl Election {
                 unreachable!("a candidate waits without a limit")
             }
         }
+    }
+
+    /// Proclaims for a caller that may only take part. Returns the revision; `None` if the caller does not lead.
+    async fn proclaim_by_recipe(
+        &self,
+        caller: Identity,
+        leader: pb::LeaderKey,
+        value: bytes::Bytes,
+    ) -> Result<Option<Revision>, Error> {
+        let (handle, prefix, term) = (self.context.handle(), prefix_of(&leader.name), Revision::new(leader.rev));
+        // The recipe would refuse a former leader because of its rights to the session of the next one.
+        let own = handle.range(&caller, RangeRequest::new(KeyRange::Single(leader.key))).await?;
+        if own.kvs.first().is_none_or(|own| own.create_revision != term) {
+            return Ok(None);
+        }
+        handle.locks().check_line(&prefix)?;
+        let (revision, outcome) = handle.run(caller, Proclaim { prefix, term, value, about: None }).await?;
+        Ok(matches!(outcome, ProclaimOutcome::Proclaimed { .. }).then_some(revision))
     }
 }
 
@@ -156,11 +175,14 @@ impl pb::election_server::Election for Election {
     async fn proclaim(&self, request: Request<pb::ProclaimRequest>) -> Answer<pb::ProclaimResponse> {
         let answered = self.context.answer(Method::Proclaim, request, async |caller, request| {
             let leader = request.leader.ok_or_else(|| Status::unknown(LEADER_MISSING))?;
-            let done = self.context.handle().txn(caller, put_of(leader, request.value)).await.map_err(status)?;
-            if !done.succeeded {
-                return Err(Status::unknown(NOT_LEADER));
-            }
-            Ok(pb::ProclaimResponse { header: Some(self.context.header(done.revision)) })
+            let revision = if needs_recipe(&caller, &leader.key) {
+                Box::pin(self.proclaim_by_recipe(caller, leader, request.value)).await.map_err(status)?
+            } else {
+                let done = self.context.handle().txn(caller, put_of(leader, request.value)).await.map_err(status)?;
+                done.succeeded.then_some(done.revision)
+            };
+            let revision = revision.ok_or_else(|| Status::unknown(NOT_LEADER))?;
+            Ok(pb::ProclaimResponse { header: Some(self.context.header(revision)) })
         });
         answered.await
     }

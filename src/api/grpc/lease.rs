@@ -39,6 +39,9 @@ struct KeepAlives {
 impl Conversation for KeepAlives {
     type Answer = pb::LeaseKeepAliveResponse;
 
+    // A renewal must not wait behind events.
+    const IS_PACED: bool = false;
+
     async fn next(&mut self, call: &StreamCall) -> Result<Option<pb::LeaseKeepAliveResponse>, Status> {
         let request = tokio::select! {
             biased;

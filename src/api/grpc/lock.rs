@@ -11,9 +11,10 @@ use bytes::Bytes;
 use model::{Compare, CompareResult, DeleteRequest, KeyRange, LeaseId, Op, Operand, Rejection, TxnRequest};
 use node::{ClaimOutcome, ClaimRequest, SessionRequest};
 use proto::v3lockpb as pb;
+use recipes::Release;
 use tonic::{Request, Status};
 
-use crate::grpc::recipe::{AS_LONG_AS_IT_TAKES, claimant, prefix_of, status};
+use crate::grpc::recipe::{AS_LONG_AS_IT_TAKES, claimant, needs_recipe, prefix_of, status};
 use crate::grpc::service_context::{Answer, ServiceContext};
 use crate::methods::Method;
 
@@ -94,8 +95,13 @@ impl pb::lock_server::Lock for Lock {
             let Some(lease) = lease_in(&request.key) else {
                 return Ok(pb::UnlockResponse { header: Some(self.context.header_now()) });
             };
-            let done = self.context.handle().txn(caller, delete_of(request.key, lease)).await.map_err(status)?;
-            Ok(pb::UnlockResponse { header: Some(self.context.header(done.revision)) })
+            let (handle, key) = (self.context.handle(), request.key);
+            let revision = if needs_recipe(&caller, &key) {
+                Box::pin(handle.run(caller, Release { key, token: None })).await.map_err(status)?.0
+            } else {
+                handle.txn(caller, delete_of(key, lease)).await.map_err(status)?.revision
+            };
+            Ok(pb::UnlockResponse { header: Some(self.context.header(revision)) })
         });
         answered.await
     }

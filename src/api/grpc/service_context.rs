@@ -96,7 +96,7 @@ impl ServiceContext {
 
     /// The way for the large answers of a stream. It has the pace of clients that are not identified.
     pub(crate) fn large_messages<T>(&self, request: &Request<T>) -> LargeMessages {
-        LargeMessages::new(request.extensions(), encoding::of_answer(request.metadata()), self.paces().of(""))
+        LargeMessages::new(request.extensions(), encoding::of_answer(request.metadata()), self.paces())
     }
 
     fn draining(&self) -> Draining {
@@ -281,7 +281,7 @@ impl ServiceContext {
         let (metadata, extensions, request) = request.into_parts();
         let begun = match self.caller(method, &metadata, &extensions).await {
             Ok(caller) => {
-                large.set_pace(self.paces().of(&caller.user));
+                large.set_user(self.paces(), &caller.user);
                 begin(caller, request, end).await
             }
             Err(status) => Err(status),

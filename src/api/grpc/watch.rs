@@ -7,10 +7,11 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use futures::stream::BoxStream;
 use model::{Identity, KEY_BYTES_MAX, KeyRange, Rejection, Revision};
-use node::{MemoryReservation, Selection, Unavailable, WatchEvents, WatchMessage, WatchRequest, WatchStream};
+use node::{MemoryReservation, Unavailable, WatchEvents, WatchMessage, WatchRequest, WatchStream};
 use proto::etcdserverpb as pb;
 use proto::etcdserverpb::watch_request::RequestUnion;
 use tokio::sync::watch as latest;
+use tokio::task::coop::consume_budget;
 use tokio::time::Instant;
 use tonic::{Request, Status, Streaming};
 
@@ -60,13 +61,17 @@ impl pb::watch_server::Watch for Watch {
         let (call, end) = self.context.begin_stream(Method::Watch, request.metadata()).await?;
         let credentials = Credentials::of_call(request.metadata(), request.extensions());
         let large = self.context.large_messages(&request);
+        let memory = request.extensions().get::<ResponseMemory>().cloned().unwrap_or_default();
+        let watchers = self.context.handle().watch(MESSAGES_MAX);
+        watchers.set_reader(&memory.name_of(""));
         let session = Session {
             credentials,
             identity: Identity::default(),
             auth_changes: self.context.handle().auth().changes(),
             auth_seen: self.context.handle().auth().revision(),
             ranges: BTreeMap::new(),
-            memory: request.extensions().get::<ResponseMemory>().cloned().unwrap_or_default().part(),
+            memory,
+            reserved: BTreeMap::new(),
             denied: BTreeSet::new(),
             is_dismissed: false,
             trail: Trail::of(request.extensions()),
@@ -74,7 +79,7 @@ impl pb::watch_server::Watch for Watch {
             context: self.context.clone(),
             requests: request.into_inner(),
             is_heard_out: false,
-            watchers: self.context.handle().watch(MESSAGES_MAX),
+            watchers,
             end,
             asking: None,
             creating: VecDeque::new(),
@@ -116,8 +121,9 @@ struct Session {
     auth_seen: Option<u64>,
     /// The range of each watcher.
     ranges: BTreeMap<i64, KeyRange>,
-    /// Memory of the watchers, those in creation included.
-    memory: MemoryReservation,
+    memory: ResponseMemory,
+    /// Memory of each watcher. The hub also keeps one that was compacted or denied, until the client cancels it.
+    reserved: BTreeMap<i64, MemoryReservation>,
     /// Watchers that the client may no longer read. Each gets a last response.
     denied: BTreeSet<i64>,
     /// Whether such a watcher has just ended. If it was the last watcher, the stream ends too.
@@ -132,7 +138,7 @@ struct Session {
     end: StreamEnd,
     asking: Option<Asking>,
     /// Requested watchers without an answer, in order.
-    creating: VecDeque<(Large, KeyRange)>,
+    creating: VecDeque<(Large, KeyRange, MemoryReservation)>,
     /// The refusal of the last request. It waits for the answers to earlier ones, because clients match answers by
     /// their order.
     refused: Option<pb::WatchResponse>,
@@ -183,8 +189,8 @@ impl Conversation for Session {
                 if self.denied.contains(&events.id) || !self.ranges.contains_key(&events.id) {
                     continue;
                 }
-                if self.large.are_many(events.selections().iter().map(Selection::len).sum()) {
-                    Box::pin(self.send_many(events.clone(), call)).await?;
+                if self.large.are_large(events) {
+                    Box::pin(self.send_large(events.clone(), call)).await?;
                     continue;
                 }
             }
@@ -214,6 +220,8 @@ async fn ask(watchers: &WatchStream, asking: Option<&Asking>) {
 impl Session {
     /// Waits for a message of the hub. Returns `None` after it has processed a request or a change of permissions instead.
     async fn wait(&mut self, call: &StreamCall) -> Result<Option<WatchMessage>, Status> {
+        // The queue of a stream with very many watchers may never be empty.
+        consume_budget().await;
         // Requests have priority over messages. Otherwise a busy watcher could not be cancelled. They cannot starve
         // the messages: the answer to a request needs space in the queue, and only reading frees space.
         tokio::select! {
@@ -252,12 +260,12 @@ impl Session {
                 if let Err(status) = permitted {
                     return Some(self.refusal(&status));
                 }
-                if self.memory.grow(bytes_of(&watched.range)).is_err() {
-                    self.memory.shrink(bytes_of(&watched.range));
+                let mut part = self.memory.part();
+                if part.grow(bytes_of(&watched.range)).is_err() {
                     return Some(self.refusal(&Status::resource_exhausted(WATCHER_LIMIT)));
                 }
                 let large = if create.fragment { Large::Fragmented } else { Large::Whole };
-                self.creating.push_back((large, watched.range.clone()));
+                self.creating.push_back((large, watched.range.clone(), part));
                 Some(Asking::Create(watched))
             }
             Some(RequestUnion::CancelRequest(cancel)) => Some(Asking::Cancel(cancel.watch_id)),
@@ -279,7 +287,8 @@ impl Session {
         handle.auth().permit_login(&identity).map_err(status)?;
         handle.auth().permit_read(&identity, &request.range).map_err(status)?;
         self.expires_at = expires_at;
-        self.large.set_pace(self.context.paces().of(&identity.user));
+        self.large.set_user(self.context.paces(), &identity.user);
+        self.watchers.set_reader(&self.memory.name_of(&identity.user));
         self.identity = identity;
         Ok(())
     }
@@ -306,9 +315,7 @@ impl Session {
     /// Removes a watcher that has ended. `None` if it is unknown.
     fn forget(&mut self, id: i64) -> Option<()> {
         self.fragmented.remove(&id);
-        let range = self.ranges.remove(&id)?;
-        self.memory.shrink(bytes_of(&range));
-        Some(())
+        self.ranges.remove(&id).map(drop)
     }
 
     /// etcd's refusal of a watcher. It has the whole error in Go's form, because clients match on it.
@@ -325,12 +332,13 @@ impl Session {
     fn response(&mut self, message: WatchMessage) -> pb::WatchResponse {
         match message {
             WatchMessage::Created { id, revision } => {
-                if let Some((large, range)) = self.creating.pop_front() {
+                if let Some((large, range, part)) = self.creating.pop_front() {
                     // Permissions may have changed while the watcher was created.
                     if !self.context.handle().auth().may_still_read(&self.identity, &range) {
                         self.denied.insert(id);
                     }
                     self.ranges.insert(id, range);
+                    self.reserved.insert(id, part);
                     if large == Large::Fragmented {
                         self.fragmented.insert(id);
                     }
@@ -338,9 +346,7 @@ impl Session {
                 pb::WatchResponse { created: true, ..self.about(id, revision) }
             }
             WatchMessage::CreateRefused { reason, revision } => {
-                if let Some((_, range)) = self.creating.pop_front() {
-                    self.memory.shrink(bytes_of(&range));
-                }
+                self.creating.pop_front();
                 pb::WatchResponse {
                     created: true,
                     canceled: true,
@@ -351,6 +357,7 @@ impl Session {
             WatchMessage::Events(events) => self.events(&events),
             WatchMessage::Progress { id, revision } => self.about(id.unwrap_or(NO_WATCHER), revision),
             WatchMessage::Canceled { id, revision } => {
+                self.reserved.remove(&id);
                 self.forget(id);
                 pb::WatchResponse { canceled: true, ..self.about(id, revision) }
             }
@@ -369,13 +376,19 @@ impl Session {
         pb::WatchResponse { header: Some(self.context.header(revision)), watch_id, ..Default::default() }
     }
 
-    /// Sends many events. They are converted only in their turn, because until then all streams share one copy.
-    async fn send_many(&mut self, events: WatchEvents, call: &StreamCall) -> Result<(), Status> {
+    /// Sends many or large events. They are converted only in their turn, because until then all streams share one copy.
+    async fn send_large(&mut self, events: WatchEvents, call: &StreamCall) -> Result<(), Status> {
         let about = self.about(events.id, events.revision);
         let bytes_max =
             if self.fragmented.contains(&events.id) { self.context.message_bytes_max() } else { usize::MAX };
         let make = move || fragment::cut(pb::WatchResponse { events: convert::events(&events), ..about }, bytes_max);
-        for _ in 0..self.large.send(make).await? {
+        let sent = tokio::select! {
+            biased;
+            end = self.end.reached() => return Err(status(end)),
+            () = end_of(self.expires_at) => return Err(status(Rejection::InvalidAuthToken)),
+            sent = self.large.send(make) => sent?,
+        };
+        for _ in 0..sent {
             call.sent();
         }
         Ok(())

@@ -98,6 +98,16 @@ impl AccessControl<'_> {
         expires_at_ms.is_some_and(|end| end <= self.handle.wall_clock_ms())
     }
 
+    /// Whether the issuer has withdrawn the key of an identity's access token.
+    pub(crate) fn is_withdrawn(identity: &Identity) -> bool {
+        identity.grant.as_ref().and_then(|grant| grant.expires_at_ms()) == Some(0)
+    }
+
+    /// Whether only the time of an access token is over. Its subject has lost no right, and may come back with the next token.
+    pub(crate) fn has_merely_expired(self, identity: &Identity) -> bool {
+        self.has_expired(identity) && !Self::is_withdrawn(identity)
+    }
+
     /// Whether the client of a stream may still read its range, regardless of the time of its authentication.
     #[must_use]
     pub fn may_still_read(self, identity: &Identity, range: &KeyRange) -> bool {
@@ -150,7 +160,15 @@ impl AccessControl<'_> {
     ///
     /// As [`Self::permit_read`].
     pub fn permit_renewal(self, identity: &Identity, lease: LeaseId) -> Result<(), Rejection> {
-        let auth = self.current();
+        self.permit_renewal_by(&self.current(), identity, lease)
+    }
+
+    /// Whether a client could end a lease with the users and roles that [`Self::if_enabled`] returned earlier.
+    pub(crate) fn could_end(self, earlier: Option<Arc<Auth>>, identity: &Identity, lease: LeaseId) -> bool {
+        earlier.is_none_or(|auth| self.permit_renewal_by(&auth, identity, lease).is_ok())
+    }
+
+    fn permit_renewal_by(self, auth: &Auth, identity: &Identity, lease: LeaseId) -> Result<(), Rejection> {
         // A waiting request renews the lease during its whole wait, so it may have authenticated before a change.
         let rights = auth.present_rights(identity)?;
         if lease.is_of_the_cluster() {
@@ -166,6 +184,11 @@ impl AccessControl<'_> {
     #[must_use]
     pub fn current(self) -> Arc<Auth> {
         self.handle.context().reader.auth()
+    }
+
+    /// As [`Self::current`]; `None` while authentication is off.
+    pub(crate) fn if_enabled(self) -> Option<Arc<Auth>> {
+        self.is_enabled().then(|| self.current())
     }
 
     /// Checks a password and creates a token. For an unknown user, the answer and its duration are those of a wrong password.

@@ -1,6 +1,6 @@
 //! Acquisition of claims: proposes a claim, and waits until it holds.
 //!
-//! A client that hangs up, or loses the right to its claim while it waits, leaves no claim behind.
+//! A client that hangs up, or loses the right to its claim while it waits, leaves no claim behind. If its token expires, that counts as hanging up.
 
 use std::time::Duration;
 
@@ -72,22 +72,25 @@ impl Locks<'_> {
         WaitOptions { wait, keep_place }: WaitOptions,
     ) -> Result<ClaimOutcome, Error> {
         let deadline = Instant::now() + wait;
+        // From before the proposal, because the client can lose its rights before it gets the outcome.
+        let auth = self.handle.auth().if_enabled();
         let (decision, guard) = self.decide(identity.clone(), proposal).await?;
         let mut claim = match decision {
             Decision::Final(outcome) => return Ok(guard.keep(outcome)),
             Decision::Queued(claim) => claim,
         };
+        let could_end_session = self.handle.auth().could_end(auth, &identity, claim.lease);
         let mut permission = self.handle.auth().watch_permission(&identity);
         if !wait.is_zero() {
             let mut watched = self.watch_claim(&claim, NotifyOn::Decision).await?;
-            match self.wait_in_line(&mut permission, &claim, news(&mut watched, None, deadline)).await {
-                Ok(Some(ClaimStatus::Granted)) => {
+            let news = news(&mut watched, None, deadline);
+            match self.wait_in_line(&mut permission, could_end_session, &claim, news).await? {
+                Some(ClaimStatus::Granted) => {
                     let claim = claim.granted(self.handle.revision());
                     return Ok(guard.keep(ClaimOutcome::Held { claim, was_held: false }));
                 }
-                Ok(None) => return Ok(guard.keep(ClaimOutcome::Lost)),
-                Ok(Some(status)) => claim.status = status,
-                Err(rejection) => return guard.keep(Err(rejection.into())),
+                None => return Ok(guard.keep(ClaimOutcome::Lost)),
+                Some(status) => claim.status = status,
             }
             let now = self.watch_claim(&claim, NotifyOn::Decision).await?;
             claim.holder = self.first_in_line(permission.identity(), &now).await?;
@@ -104,8 +107,8 @@ impl Locks<'_> {
                     Ok(guard.keep(ClaimOutcome::Held { claim: claim.granted(self.handle.revision()), was_held: false }))
                 }
                 Err(rejection) => {
-                    self.take_back(&identity, &claim).await;
-                    guard.keep(Err(rejection.into()))
+                    self.take_back(&identity, could_end_session, &claim).await;
+                    Err(rejection.into())
                 }
             },
             GiveUpOutcome::Gone { .. } | GiveUpOutcome::NotHeld | GiveUpOutcome::Stale { .. } => {

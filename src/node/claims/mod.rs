@@ -52,6 +52,15 @@ impl Locks<'_> {
         contender_limit::check_lines(&self.handle.context().reader, prefixes).map_err(Error::from)
     }
 
+    /// Refuses a client that lacks the right to one of the keys of a claim.
+    ///
+    /// # Errors
+    ///
+    /// As [`AccessControl::permit_read`](crate::AccessControl::permit_read).
+    pub fn permit_claim(self, identity: &Identity, claim: &Claim) -> Result<(), Rejection> {
+        self.handle.auth().current().present_rights(identity).and_then(rights_to(claim))
+    }
+
     /// Returns the claim of a session, if it has one.
     ///
     /// # Errors
@@ -102,7 +111,8 @@ impl Locks<'_> {
         let mut permission = self.handle.auth().watch_permission(identity);
         // The member ends the claim of an owner that loses its rights. A client that never had them only looks.
         let is_own =
-            self.handle.leases().info(lease).is_some_and(|info| !info.owner.is_empty() && identity.owns(&info.owner));
+            self.handle.leases().info(lease).is_some_and(|info| !info.owner.is_empty() && identity.owns(&info.owner))
+                && self.handle.auth().permit_renewal(identity, lease).is_ok();
         let auth = self.handle.auth().current();
         if let Claimable::Ranked { prefix } = thing {
             let key = contender_key(&candidates(prefix), lease);
@@ -112,6 +122,7 @@ impl Locks<'_> {
             if is_own && has_place {
                 return Box::pin(self.handle.elections().wait_for_turn(
                     &mut permission,
+                    is_own,
                     prefix,
                     lease,
                     self.handle.revision(),
@@ -131,7 +142,7 @@ impl Locks<'_> {
         drop(auth);
         let news = news(&mut watched, known, deadline);
         let state = if is_own && has_place && !claim.is_held() {
-            self.wait_in_line(&mut permission, &claim, news).await?
+            self.wait_in_line(&mut permission, is_own, &claim, news).await?
         } else {
             let may_read = |rights: &Rights| rights.may_with_key(Right::Read, &claim.record);
             permission.during(may_read, self.handle.sessions().while_renewing(identity, lease, news)).await?
@@ -156,10 +167,11 @@ impl Locks<'_> {
     }
 
     /// Waits for a change of the client's own claim, and renews its session. If the client loses the right to the claim meanwhile, the request is
-    /// refused and the claim is given up, even if it holds by then.
+    /// refused and the claim is [taken back](Self::take_back), even if it holds by then.
     async fn wait_in_line(
         self,
         permission: &mut PermissionWatch,
+        could_end_session: bool,
         claim: &Claim,
         news: impl Future<Output = ClaimState>,
     ) -> Result<ClaimState, Rejection> {
@@ -167,14 +179,17 @@ impl Locks<'_> {
         let wait = self.handle.sessions().while_renewing(&identity, claim.lease, news);
         let waited = permission.during(rights_to(claim), wait).await;
         if waited.is_err() {
-            self.take_back(&identity, claim).await;
+            self.take_back(&identity, could_end_session, claim).await;
         }
         waited
     }
 
-    /// Gives up a claim whose client has lost the right to it. The client must have had that right, because the member acts with all rights.
-    /// Recipes check it for each claim that they return.
-    async fn take_back(self, identity: &Identity, claim: &Claim) {
+    /// Gives up a claim whose client has lost the right to it. The member acts with all rights, and a session can end with its claim. So the
+    /// client must have had the right to the claim, which recipes check, and the right to end the session. The claim of an expired token stays.
+    async fn take_back(self, identity: &Identity, could_end_session: bool, claim: &Claim) {
+        if !could_end_session || self.handle.auth().has_merely_expired(identity) {
+            return;
+        }
         let (member, identity) = (self.handle.clone(), identity.clone());
         let (record, token) = (claim.record.clone(), claim.token);
         // In a separate task, because the client can hang up now.

@@ -31,6 +31,8 @@ impl Elections<'_> {
     pub async fn nominate(self, identity: Identity, nominate: Nominate, wait: Duration) -> Result<ClaimOutcome, Error> {
         let (prefix, deadline) = (nominate.prefix.clone(), Instant::now() + wait);
         let gives_back = GiveBack { records: candidates(&prefix), extent: GiveUpExtent::IfUnseen };
+        // From before the proposal, because the client can lose its rights before it gets the outcome.
+        let auth = self.handle.auth().if_enabled();
         let (revision, outcome, place) =
             self.handle.barriers().take_place(identity.clone(), gives_back, nominate).await?;
         let NominateOutcome::Ranked(rank) = outcome else {
@@ -41,10 +43,14 @@ impl Elections<'_> {
         if claim.is_held() {
             return Ok(place.keep(ClaimOutcome::Held { claim, was_held: !is_new }));
         }
+        let could_end_session = self.handle.auth().could_end(auth, &identity, claim.lease);
         let mut permission = self.handle.auth().watch_permission(&identity);
         while !claim.is_held() && Instant::now() < deadline {
             let left = deadline.saturating_duration_since(Instant::now());
-            match self.wait_for_turn(&mut permission, &prefix, claim.lease, claim.revision, left).await? {
+            match self
+                .wait_for_turn(&mut permission, could_end_session, &prefix, claim.lease, claim.revision, left)
+                .await?
+            {
                 None => return Ok(place.keep(ClaimOutcome::Lost)),
                 Some(now) => claim = now,
             }
@@ -73,10 +79,11 @@ impl Elections<'_> {
     }
 
     /// Waits as [`Self::wait_to_lead`] does, for the owner of the candidacy, and renews its session. If the client loses the right to the
-    /// candidacy meanwhile, the request is refused and the candidacy ends.
+    /// candidacy meanwhile, the request is refused and the candidacy ends, under the same conditions as a claim on a lock.
     pub(crate) async fn wait_for_turn(
         self,
         permission: &mut PermissionWatch,
+        could_end_session: bool,
         prefix: &Bytes,
         lease: LeaseId,
         since: Revision,
@@ -87,6 +94,9 @@ impl Elections<'_> {
         let wait = self.handle.sessions().while_renewing(&identity, lease, wait);
         match permission.during(|rights| rights.may_have_place(prefix, &key), wait).await {
             Ok(waited) => waited,
+            Err(rejection) if !could_end_session || self.handle.auth().has_merely_expired(&identity) => {
+                Err(rejection.into())
+            }
             Err(rejection) => {
                 let step_down = StepDown { prefix: prefix.clone(), lease, term: None, successor: None };
                 let member = self.handle.plain();

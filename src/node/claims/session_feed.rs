@@ -6,17 +6,29 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use model::{AppliedBatch, Change, EventKind, LeaseChange, LeaseId};
+use bytes::Bytes;
+use model::{AppliedBatch, Change, Event, EventKind, LeaseChange, LeaseId, namespace_of};
+use recipes::RecordBound;
+use recipes::names::NOTICES;
 use tokio::sync::mpsc;
 
 /// Maximum number of facts in one feed that its reader has not taken.
 const FACTS_MAX: usize = 256;
 
+/// Maximum memory of the keys of one fact, in bytes. A notice of this size is large.
+const FACT_BYTES_MAX: usize = 4096;
+
+/// Memory of a key besides its bytes.
+const KEY_BYTES: usize = 32;
+
+/// Number of facts not taken from which a large notice ends a feed.
+const LARGE_FACTS_MAX: usize = 8;
+
 /// An event of a session.
 #[derive(Clone, Debug)]
 pub enum SessionFact {
-    /// A revision that attached keys to its lease or detached them. It includes all other changes of that revision.
-    Changed(Arc<Change>),
+    /// A revision that attached keys to its lease or detached them.
+    Changed(Arc<SessionChange>),
     /// Its remaining life was shortened until the next renewal, or the leader has saved it in the log.
     Shortened {
         /// Remaining life in seconds at that time.
@@ -29,6 +41,50 @@ pub enum SessionFact {
     },
     /// It ended, and all its keys were deleted. No event follows.
     Ended,
+}
+
+/// The changes of one revision on the lease of a session. It has copies, because the events share their memory with whole requests.
+#[derive(Debug, Default)]
+pub struct SessionChange {
+    /// The changed keys, until they exceed [`FACT_BYTES_MAX`].
+    keys: Vec<Bytes>,
+    /// Memory of all changed keys.
+    bytes: usize,
+    /// Key and value of the first notice.
+    notice: Option<(Bytes, Bytes)>,
+}
+
+impl SessionChange {
+    /// Whether a key of the session with this prefix may have changed. After a large change it is true for all prefixes.
+    #[must_use]
+    pub fn touches(&self, prefix: &[u8]) -> bool {
+        self.bytes > FACT_BYTES_MAX || self.keys.iter().any(|key| key.starts_with(prefix))
+    }
+
+    /// The value of the notice that was written at this key.
+    #[must_use]
+    pub fn notice(&self, key: &[u8]) -> Option<&[u8]> {
+        self.notice.as_ref().filter(|(written, _)| **written == *key).map(|(_, value)| &value[..])
+    }
+
+    fn add(&mut self, event: &Event) {
+        let (key, value) = (&event.kv.key, &event.kv.value);
+        self.bytes += KEY_BYTES + key.len();
+        if self.bytes <= FACT_BYTES_MAX {
+            self.keys.push(Bytes::copy_from_slice(key));
+        }
+        let is_notice = event.kind == EventKind::Put
+            && namespace_of(key).is_some_and(|(_, rest)| rest.starts_with(NOTICES.as_bytes()))
+            && key.len() <= FACT_BYTES_MAX
+            && value.len() <= RecordBound::SMALL.bytes;
+        if is_notice && self.notice.is_none() {
+            self.notice = Some((Bytes::copy_from_slice(key), Bytes::copy_from_slice(value)));
+        }
+    }
+
+    fn has_large_notice(&self) -> bool {
+        self.notice.as_ref().is_some_and(|(key, value)| key.len() + value.len() >= FACT_BYTES_MAX)
+    }
 }
 
 /// Events of one session, in order. It ends after [`SessionFact::Ended`], or because events were missed.
@@ -71,28 +127,27 @@ impl SessionFeeds {
     }
 
     fn follow_change(&mut self, change: &Change) {
-        let mut leases: Vec<LeaseId> = Vec::new();
+        let mut by_lease = BTreeMap::<LeaseId, SessionChange>::new();
         for event in change.events.iter() {
             let before = event.previous.as_ref().map(|previous| previous.lease);
-            let now = (event.kind == EventKind::Put).then_some(event.kv.lease);
-            let concerned = before.into_iter().chain(now).filter(|lease| self.by_lease.contains_key(lease));
-            leases.extend(concerned);
+            let now = (event.kind == EventKind::Put && before != Some(event.kv.lease)).then_some(event.kv.lease);
+            for lease in before.into_iter().chain(now).filter(|lease| self.by_lease.contains_key(lease)) {
+                by_lease.entry(lease).or_default().add(event);
+            }
         }
-        leases.sort_unstable();
-        leases.dedup();
-        if leases.is_empty() {
-            return;
-        }
-        let fact = SessionFact::Changed(Arc::new(change.clone()));
-        for lease in leases {
-            self.notify(lease, &fact);
+        for (lease, change) in by_lease {
+            self.notify(lease, &SessionFact::Changed(Arc::new(change)));
         }
     }
 
     /// Sends an event to all feeds of a lease. A feed that is full or has no reader ends.
     fn notify(&mut self, lease: LeaseId, fact: &SessionFact) {
+        let is_large = matches!(fact, SessionFact::Changed(change) if change.has_large_notice());
         if let Some(feeds) = self.by_lease.get_mut(&lease) {
-            feeds.retain(|feed| feed.try_send(fact.clone()).is_ok());
+            feeds.retain(|feed| {
+                let is_full = is_large && FACTS_MAX - feed.capacity() >= LARGE_FACTS_MAX;
+                !is_full && feed.try_send(fact.clone()).is_ok()
+            });
         }
     }
 
@@ -112,7 +167,7 @@ impl SessionFeeds {
 
 #[cfg(test)]
 mod tests {
-    use model::{Event, KeyValue, LogId, Revision};
+    use model::{KeyValue, LogId, Revision};
 
     use super::*;
 
@@ -130,7 +185,12 @@ mod tests {
     }
 
     fn put(lease: i64) -> Event {
-        let kv = KeyValue { key: "k".into(), lease: LeaseId::new(lease), ..KeyValue::default() };
+        put_at(&format!("k{lease}"), 0, lease)
+    }
+
+    fn put_at(key: &str, value_bytes: usize, lease: i64) -> Event {
+        let (key, value) = (key.to_owned().into(), vec![0; value_bytes].into());
+        let kv = KeyValue { key, value, lease: LeaseId::new(lease), ..KeyValue::default() };
         Event { kind: EventKind::Put, kv, previous: None }
     }
 
@@ -146,12 +206,38 @@ mod tests {
         feeds.follow(&batch(vec![], vec![LeaseChange::TtlChanged { id, ttl: 5 }]));
         feeds.follow(&batch(vec![], vec![LeaseChange::Revoked { id }]));
         let Some(SessionFact::Changed(change)) = feed.recv().await else { panic!("a change") };
-        assert_eq!(change.events.len(), 2, "the revision as a whole");
+        assert!(change.touches(b"k7") && !change.touches(b"k8"));
         assert!(matches!(feed.recv().await, Some(SessionFact::Shortened { remaining: 2 })));
         assert!(matches!(feed.recv().await, Some(SessionFact::TtlChanged { ttl: 5 })));
         assert!(matches!(feed.recv().await, Some(SessionFact::Ended)));
         assert!(feed.recv().await.is_none());
         assert!(feeds.by_lease.is_empty());
+    }
+
+    #[test]
+    fn a_feed_keeps_little_of_a_large_change() {
+        let mut feeds = SessionFeeds::default();
+        let mut feed = feeds.open(LeaseId::new(7));
+        let mut events: Vec<Event> = (0..1000).map(|nth| put_at(&nth.to_string(), 100, 7)).collect();
+        events.push(put_at("/a/_notices/7", 3, 7));
+        let large = batch(events, vec![]);
+        feeds.follow(&large);
+        assert_eq!(Arc::strong_count(&large.changes[0].events), 1);
+        let Ok(SessionFact::Changed(change)) = feed.try_recv() else { panic!("a change") };
+        assert!(change.keys.len() <= FACT_BYTES_MAX / KEY_BYTES && change.touches(b"999"));
+        assert_eq!(change.notice(b"/a/_notices/7").map(<[u8]>::len), Some(3));
+        assert_eq!(change.notice(b"/b/_notices/7"), None);
+    }
+
+    #[test]
+    fn a_feed_keeps_few_large_notices() {
+        let mut feeds = SessionFeeds::default();
+        let feed = feeds.open(LeaseId::new(7));
+        for _ in 0..=LARGE_FACTS_MAX {
+            feeds.follow(&batch(vec![put_at("/a/_notices/7", FACT_BYTES_MAX, 7)], vec![]));
+        }
+        assert!(feed.is_closed());
+        assert_eq!(feed.len(), LARGE_FACTS_MAX);
     }
 
     #[tokio::test]

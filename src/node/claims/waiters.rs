@@ -9,6 +9,7 @@
 //! loss is no longer followed.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::future::ready;
 use std::ops::Bound;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -19,6 +20,7 @@ use model::{AppliedBatch, Event, EventKind, LeaseId, Revision};
 use recipes::{ClaimStatus, Place};
 use state::{ReadError, Reader};
 use tokio::sync::{mpsc, oneshot, watch as latest};
+use tokio::task::yield_now;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
 use crate::claims::local_contenders::LocalContenders;
@@ -37,6 +39,9 @@ const NOTIFIED_AT_ONCE: usize = 16;
 
 /// Interval of notifications for claims further back, and of the removal of closed followers.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Number of places after which a sweep lets changes, requests and other tasks go first.
+const SWEPT_AT_ONCE: usize = 4096;
 
 /// Status of a claim. `None`: the claim was released or is broken, or its session ended. No status follows.
 pub(crate) type ClaimState = Option<ClaimStatus>;
@@ -117,6 +122,10 @@ pub(crate) struct Waiters {
     waiters: BTreeMap<Bytes, Waiter>,
     /// Keys of the claims' records, by the keys of their places.
     records: BTreeMap<Bytes, Bytes>,
+    /// Prefixes with moves whose waiting claims the sweep has not yet added to `due`.
+    moved: Vec<Bytes>,
+    /// Claims that the sweep has yet to notify, as in `waiting`. A claim on several resources is here once.
+    due: BTreeSet<(Revision, Bytes)>,
     feeds: SessionFeeds,
     reader: Reader,
     metrics: Arc<Metrics>,
@@ -138,6 +147,8 @@ fn waiters(reader: Reader, metrics: Arc<Metrics>, facts: FactReceiver) -> (Waite
         contenders: LocalContenders::default(),
         waiters: BTreeMap::new(),
         records: BTreeMap::new(),
+        moved: Vec::new(),
+        due: BTreeSet::new(),
         feeds: SessionFeeds::default(),
         reader,
         metrics,
@@ -166,7 +177,13 @@ impl Waiters {
                     None => return,
                 },
                 Some(request) = self.requests.recv(), if next.is_none() => next = Some(request),
-                _ = sweeps.tick() => self.sweep(),
+                () = ready(()), if self.is_sweeping() => {
+                    self.continue_sweep();
+                    if self.is_sweeping() {
+                        yield_now().await;
+                    }
+                }
+                _ = sweeps.tick(), if !self.is_sweeping() => self.begin_sweep(),
             }
         }
     }
@@ -190,6 +207,14 @@ impl Waiters {
         let ClaimToWatch { record, places, lease, token, seen_at: _, notify_on } = claim;
         let wants_moves = notify_on == NotifyOn::Moves;
         if let Some(waiter) = self.waiters.get_mut(&record).filter(|waiter| waiter.token == token) {
+            // Clients can rewrite a record, or read it as another kind of claim. That must neither get this state nor end this wait.
+            if waiter.places != places {
+                self.contenders.watch(&places, &self.reader)?;
+                let (_, state) = latest::channel(claim_state(&mut self.contenders, &places, lease, token));
+                let head = self.first_before(&places, lease);
+                self.contenders.unwatch(&places);
+                return Ok(ClaimWatch { state, head });
+            }
             waiter.notifies_moves |= wants_moves;
             let state = waiter.state.subscribe();
             return Ok(ClaimWatch { state, head: self.first_before(&places, lease) });
@@ -248,32 +273,40 @@ impl Waiters {
                 }
             }
         }
+        let mut waiting_sets = BTreeSet::new();
         for prefix in touched {
-            self.notify(&prefix, NOTIFIED_AT_ONCE);
+            self.notify_front(&prefix, &mut waiting_sets);
             if let Some(line) = self.contenders.by_prefix.get_mut(&prefix) {
                 line.moved = true;
             }
         }
     }
 
-    /// Notifies the waiting claims of a resource, oldest first, until `most` of them still wait.
-    fn notify(&mut self, prefix: &Bytes, most: usize) {
+    /// Notifies the waiting claims of a resource, oldest first, until [`NOTIFIED_AT_ONCE`] of them still wait. `waiting_sets` has the records of
+    /// the claims on several resources that were notified of this change already.
+    fn notify_front(&mut self, prefix: &Bytes, waiting_sets: &mut BTreeSet<Bytes>) {
         let mut after = Bound::Unbounded;
         let mut still_waiting = 0;
-        while still_waiting < most {
+        while still_waiting < NOTIFIED_AT_ONCE {
             let Some(line) = self.contenders.by_prefix.get(prefix) else { return };
             let next = line.waiting.range((after, Bound::Unbounded)).next().cloned();
             let Some((token, record)) = next else { return };
-            if let Some(ClaimStatus::Queued { .. }) = self.notify_one(&record) {
+            if waiting_sets.contains(&record) {
                 still_waiting += 1;
+            } else if let Some((ClaimStatus::Queued { .. }, places)) = self.notify_one(&record) {
+                still_waiting += 1;
+                if places > 1 {
+                    waiting_sets.insert(record.clone());
+                }
             }
             after = Bound::Excluded((token, record));
         }
     }
 
-    /// Notifies the followers of one claim.
-    fn notify_one(&mut self, record: &Bytes) -> ClaimState {
+    /// Notifies the followers of one claim. Returns its status and the number of its places, unless it is lost.
+    fn notify_one(&mut self, record: &Bytes) -> Option<(ClaimStatus, usize)> {
         let waiter = self.waiters.get(record)?;
+        let places = waiter.places.len();
         let state = claim_state(&mut self.contenders, &waiter.places, waiter.lease, waiter.token);
         match state {
             None => self.lose(record),
@@ -286,7 +319,7 @@ impl Waiters {
             }
             Some(ClaimStatus::Queued { .. }) => waiter.notify(state),
         }
-        state
+        Some((state?, places))
     }
 
     /// Notifies the followers of a claim that was lost, and removes it.
@@ -321,7 +354,7 @@ impl Waiters {
         }
     }
 
-    fn sweep(&mut self) {
+    fn begin_sweep(&mut self) {
         let closed = self.waiters.iter().filter(|(_, waiter)| waiter.state.is_closed());
         let closed: Vec<Bytes> = closed.map(|(record, _)| record.clone()).collect();
         for record in closed {
@@ -334,9 +367,30 @@ impl Waiters {
         let moved = self.contenders.by_prefix.iter_mut().filter_map(|(prefix, line)| {
             std::mem::take(&mut line.moved).then(|| prefix.clone()).filter(|_| !line.waiting.is_empty())
         });
-        let moved: Vec<Bytes> = moved.collect();
-        for prefix in moved {
-            self.notify(&prefix, usize::MAX);
+        self.moved = moved.collect();
+    }
+
+    fn is_sweeping(&self) -> bool {
+        !self.moved.is_empty() || !self.due.is_empty()
+    }
+
+    /// Does a part of the sweep. It collects the claims of all prefixes before it notifies one, so that it notifies each once.
+    fn continue_sweep(&mut self) {
+        let mut places = 0;
+        while places < SWEPT_AT_ONCE {
+            if let Some(prefix) = self.moved.pop() {
+                let Some(line) = self.contenders.by_prefix.get(&prefix) else { continue };
+                places += line.waiting.len();
+                self.due.extend(line.waiting.iter().cloned());
+            } else if let Some((_, record)) = self.due.pop_first() {
+                let waiter = self.waiters.get(&record);
+                places += waiter.map_or(1, |waiter| waiter.places.len());
+                if waiter.is_some_and(Waiter::is_queued) {
+                    self.notify_one(&record);
+                }
+            } else {
+                return;
+            }
         }
     }
 }
@@ -376,7 +430,11 @@ fn stop_waiting(contenders: &mut LocalContenders, waiter: &Waiter, record: &Byte
 impl Waiter {
     /// Whether a client waits for the claim to hold.
     fn is_waiting(&self) -> bool {
-        matches!(*self.state.borrow(), Some(ClaimStatus::Queued { .. })) && !self.state.is_closed()
+        self.is_queued() && !self.state.is_closed()
+    }
+
+    fn is_queued(&self) -> bool {
+        matches!(*self.state.borrow(), Some(ClaimStatus::Queued { .. }))
     }
 
     fn notify(&self, state: ClaimState) {

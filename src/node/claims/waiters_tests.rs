@@ -1,6 +1,8 @@
 //! Waiters with a state machine whose changes arrive late.
 
-use model::{Command, DeleteRequest, Identity, KeyRange, LogId, LogIndex, Proposal, PutRequest, Rejection, Term};
+use model::{
+    Command, DeleteRequest, Identity, KeyRange, LogId, LogIndex, Op, Proposal, PutRequest, Rejection, Term, TxnRequest,
+};
 use recipes::{PLACES_MAX, contender_key};
 use state::{Entry, Machine, MemoryPlace, Payload};
 
@@ -19,12 +21,18 @@ struct Rig {
 
 /// A machine, and the task of its waiters, which ends with the machine.
 fn start() -> (Rig, WaitersHandle) {
+    let (rig, handle, waiters) = prepare();
+    tokio::spawn(waiters.run());
+    (rig, handle)
+}
+
+/// The same with a task that does not run.
+fn prepare() -> (Rig, WaitersHandle, Waiters) {
     let machine = Machine::open(Arc::new(MemoryPlace::new()), state::Options::default()).unwrap();
     let (sender, receiver) = facts();
     let metrics = Arc::<Metrics>::default();
     let (handle, waiters) = waiters(machine.reader(), Arc::clone(&metrics), receiver);
-    tokio::spawn(waiters.run());
-    (Rig { machine, sender, metrics, next: 0 }, handle)
+    (Rig { machine, sender, metrics, next: 0 }, handle, waiters)
 }
 
 impl Rig {
@@ -134,4 +142,51 @@ async fn a_claim_on_too_many_contenders_is_refused() {
     let refused = handle.watch(on(&lines)).await.map(|watched| watched.head);
     assert_eq!(refused, Err(Rejection::RequestTooLarge.into()));
     assert!(handle.watch(on(&lines[1..2])).await.is_ok());
+}
+
+#[tokio::test]
+async fn a_sweep_notifies_each_lock_set_once_and_in_parts() {
+    const LOCKS: usize = 16;
+    const SETS: usize = 300;
+    let (mut rig, _handle, mut waiters) = prepare();
+    let place = |lock: usize| Place::Mutex { prefix: format!("/locks/{lock}/").into() };
+    let places: Vec<Place> = (0..LOCKS).map(place).collect();
+    let for_keys = |lease: i64, op: fn(Bytes) -> Op| {
+        let success = places.iter().map(|place| op(place.key(LeaseId::new(lease)))).collect();
+        Command::Txn(TxnRequest { success, ..TxnRequest::default() })
+    };
+    let mut followed = Vec::new();
+    for lease in (1..).take(SETS) {
+        let made = rig.apply(for_keys(lease, |key| Op::Put(PutRequest { key, ..PutRequest::default() })));
+        waiters.follow(&made);
+        let set = ClaimToWatch { places: places.clone(), ..claim(lease, made.revision) };
+        followed.push(waiters.register(set).unwrap().state);
+    }
+    let release = for_keys(1, |key| Op::Delete(DeleteRequest { range: KeyRange::Single(key), prev_kv: false }));
+    waiters.follow(&rig.apply(release));
+    assert_eq!(*followed[1].borrow(), Some(ClaimStatus::Granted));
+
+    waiters.begin_sweep();
+    waiters.continue_sweep();
+    assert!(waiters.is_sweeping(), "others go first");
+    // Each place is collected once and checked once.
+    for _ in 0..2 * LOCKS * SETS / SWEPT_AT_ONCE {
+        waiters.continue_sweep();
+    }
+    assert!(!waiters.is_sweeping());
+    assert_eq!(*followed[SETS - 1].borrow(), Some(ClaimStatus::Queued { ahead: SETS - 2 }));
+}
+
+#[tokio::test]
+async fn a_record_with_other_places_neither_shares_nor_ends_the_state_of_a_claim() {
+    let (mut rig, handle) = start();
+    let made = rig.enqueue(1);
+    rig.sender.send(&made);
+    let own = handle.watch(claim(1, made.revision)).await.unwrap().state;
+    for (prefix, state) in [("/other/", None), ("/locks/a/", Some(ClaimStatus::Granted))] {
+        let mut forged = claim(1, made.revision);
+        forged.places.push(Place::Mutex { prefix: prefix.into() });
+        assert_eq!(*handle.watch(forged).await.unwrap().state.borrow(), state);
+        assert_eq!(*own.borrow(), Some(ClaimStatus::Granted));
+    }
 }

@@ -13,10 +13,11 @@ use bytes::Bytes;
 use consensus::Leadership;
 use futures::StreamExt;
 use futures::stream;
-use model::{AppliedBatch, Event, EventKind, KeyRange, KeyValue, RangeRequest, Term};
+use model::{AppliedBatch, Event, EventKind, KeyRange, KeyValue, RangeRequest, Rejection, Term};
 use recipes::Command;
 use recipes::config::{EndWait, TIMERS, Timer, Wait};
 use recipes::sync::{Schedule, Tick};
+use tokio::task::yield_now;
 use tokio::time::{Instant, sleep_until};
 
 use crate::context::Context;
@@ -29,6 +30,9 @@ const LOOK_AGAIN_AFTER: Duration = Duration::from_secs(10);
 
 /// Time until the end of a wait is proposed again, if it was not applied.
 const RETRY_AFTER: Duration = Duration::from_secs(3);
+
+/// Maximum of that time, which doubles with each refusal. A forged record is refused for ever, and each attempt occupies all members.
+const RETRY_AFTER_MAX: Duration = Duration::from_secs(600);
 
 /// Maximum number of proposals at a time.
 const PROPOSALS_MAX: usize = 100;
@@ -92,14 +96,19 @@ impl TimerClock {
     /// Proposes the end of waits that are over. Returns the time of the next check.
     async fn end_due(&self, term: Term, timers: &mut Timers) -> Option<Instant> {
         let (now, now_ms) = (Instant::now(), self.context.proposer.wall_clock_ms());
-        let due = timers.take_due(now, now_ms);
-        let ended = stream::iter(due).map(|due| self.end(term, due)).buffer_unordered(PROPOSALS_MAX);
+        // Before the first proposal: a stream of proposals does not yield as long as they fail at once.
+        let commands = map_yielding(timers.take_due(now, now_ms), |due| (due.timer_key(), self.command(due))).await;
+        let ended = stream::iter(commands).map(|(key, command)| async move { (key, self.end(term, command).await) });
+        let ended = ended.buffer_unordered(PROPOSALS_MAX);
         let (mut failed, mut last) = (0, None);
-        for result in ended.collect::<Vec<_>>().await {
+        for (key, result) in ended.collect::<Vec<_>>().await {
             match result {
                 Ok(()) => {}
-                Err(Stuck::Forever(key)) => _ = timers.remove(&key),
-                Err(Stuck::Now(error)) => (failed, last) = (failed + 1, Some(error)),
+                Err(Stuck::Forever) => _ = timers.remove(&key),
+                Err(Stuck::Now(error)) => {
+                    timers.back_off(key, &error, Instant::now());
+                    (failed, last) = (failed + 1, Some(error));
+                }
             }
         }
         if let Some(error) = last {
@@ -120,12 +129,15 @@ impl TimerClock {
         read.is_ok()
     }
 
-    async fn end(&self, term: Term, due: Due) -> Result<(), Stuck> {
-        let command = match due {
-            Due::Rollout(end) => Command::EndWait(end),
-            Due::Schedule { key, due_ms } => Command::Tick(self.tick(key, due_ms)?),
-        };
-        let command = model::Command::Recipe(command.encode());
+    fn command(&self, due: Due) -> Result<Command, Stuck> {
+        match due {
+            Due::Rollout(end) => Ok(Command::EndWait(end)),
+            Due::Schedule { key, due_ms } => self.tick(key, due_ms).map(Command::Tick),
+        }
+    }
+
+    async fn end(&self, term: Term, command: Result<Command, Stuck>) -> Result<(), Stuck> {
+        let command = model::Command::Recipe(command?.encode());
         self.context.proposer.propose_as_leader(term, command).await.map(drop).map_err(Stuck::Now)
     }
 
@@ -138,7 +150,7 @@ impl TimerClock {
                 Ok(cron) => cron.next(due_ms.max(self.context.proposer.wall_clock_ms())),
                 Err(error) => {
                     tracing::warn!(%error, ?key, "a schedule cannot continue: create it again");
-                    return Err(Stuck::Forever([TIMERS, &key].concat().into()));
+                    return Err(Stuck::Forever);
                 }
             },
             // Another client has deleted the schedule. The timer is deleted too.
@@ -148,12 +160,22 @@ impl TimerClock {
     }
 }
 
+/// Lets other tasks run after the work on each item. The search for the next time of a schedule can take milliseconds.
+async fn map_yielding<T, U>(items: Vec<T>, work: impl Fn(T) -> U) -> Vec<U> {
+    let mut results = Vec::with_capacity(items.len());
+    for item in items {
+        results.push(work(item));
+        yield_now().await;
+    }
+    results
+}
+
 /// Reason why a due timer cannot end.
 enum Stuck {
     /// The proposal failed.
     Now(Error),
-    /// Another client has damaged the schedule of the timer with this key.
-    Forever(Bytes),
+    /// Another client has damaged the schedule.
+    Forever,
 }
 
 /// The purpose of a timer that has ended.
@@ -166,6 +188,11 @@ enum Due {
 }
 
 impl Due {
+    fn timer_key(&self) -> Bytes {
+        let (Self::Rollout(EndWait { set: owner, .. }) | Self::Schedule { key: owner, .. }) = self;
+        [TIMERS, owner].concat().into()
+    }
+
     /// Purpose and duration of a timer; `None` for a key that another client wrote there.
     fn of(timer: &KeyValue) -> Option<(Self, Wait)> {
         let key = timer.key.slice(TIMERS.len()..);
@@ -191,7 +218,8 @@ enum End {
 /// The timers that this leader knows. The caller passes the time.
 #[derive(Debug, Default)]
 struct Timers {
-    by_key: BTreeMap<Bytes, (End, Due)>,
+    /// With the time between two attempts.
+    by_key: BTreeMap<Bytes, (End, Due, Duration)>,
     by_wall_clock: BTreeSet<(u64, Bytes)>,
     by_instant: BTreeSet<(Instant, Bytes)>,
 }
@@ -212,7 +240,7 @@ impl Timers {
         for timer in timers {
             let is_same = |due: &Due| Due::of(timer).is_some_and(|(now, _)| now == *due);
             match known.by_key.remove_entry(&timer.key) {
-                Some((key, (end, due))) if is_same(&due) => self.insert(key, end, due),
+                Some((key, (end, due, pause))) if is_same(&due) => self.insert(key, end, due, pause),
                 Some(_) | None => self.set(timer, now),
             }
         }
@@ -228,35 +256,44 @@ impl Timers {
             Wait::UntilMs(at_ms) => End::AtMs(at_ms),
             Wait::ForMs(wait) => End::At(now + Duration::from_millis(wait.into())),
         };
-        self.insert(timer.key, end, due);
+        self.insert(timer.key, end, due, RETRY_AFTER);
     }
 
-    fn insert(&mut self, key: Bytes, end: End, due: Due) {
+    fn insert(&mut self, key: Bytes, end: End, due: Due, pause: Duration) {
         match end {
             End::AtMs(at_ms) => self.by_wall_clock.insert((at_ms, key.clone())),
             End::At(at) => self.by_instant.insert((at, key.clone())),
         };
-        self.by_key.insert(key, (end, due));
+        self.by_key.insert(key, (end, due, pause));
     }
 
-    fn remove(&mut self, key: &Bytes) -> Option<Due> {
-        let (end, due) = self.by_key.remove(key)?;
+    fn remove(&mut self, key: &Bytes) -> Option<(Due, Duration)> {
+        let (end, due, pause) = self.by_key.remove(key)?;
         match end {
             End::AtMs(at_ms) => self.by_wall_clock.remove(&(at_ms, key.clone())),
             End::At(at) => self.by_instant.remove(&(at, key.clone())),
         };
-        Some(due)
+        Some((due, pause))
+    }
+
+    /// Doubles the time until the next attempt if the end of a timer was refused. A full store is not the timer's fault.
+    fn back_off(&mut self, key: Bytes, error: &Error, now: Instant) {
+        let is_refused = matches!(error, Error::Rejected(rejection) if *rejection != Rejection::NoSpace);
+        if is_refused && let Some((due, pause)) = self.remove(&key) {
+            let pause = (2 * pause).min(RETRY_AFTER_MAX);
+            self.insert(key, End::At(now + pause), due, pause);
+        }
     }
 
     /// Takes some of the timers that are due at `now`, which is `now_ms` by the wall clock. Without a change they are due again after
-    /// [`RETRY_AFTER`].
+    /// [`RETRY_AFTER`], or later if they were refused.
     fn take_due(&mut self, now: Instant, now_ms: u64) -> Vec<Due> {
         let by_wall_clock = self.by_wall_clock.iter().take_while(|(at_ms, _)| *at_ms <= now_ms).map(|(_, key)| key);
         let by_instant = self.by_instant.iter().take_while(|(at, _)| *at <= now).map(|(_, key)| key);
         let keys: Vec<Bytes> = by_wall_clock.chain(by_instant).take(DUE_MAX).cloned().collect();
         let take = |key| {
-            let due = self.remove(&key)?;
-            self.insert(key, End::At(now + RETRY_AFTER), due.clone());
+            let (due, pause) = self.remove(&key)?;
+            self.insert(key, End::At(now + pause), due.clone(), pause);
             Some(due)
         };
         keys.into_iter().filter_map(take).collect()
@@ -272,6 +309,9 @@ impl Timers {
 
 #[cfg(test)]
 mod tests {
+    use std::cell::Cell;
+    use std::pin::pin;
+
     use model::Revision;
 
     use super::*;
@@ -327,6 +367,36 @@ mod tests {
         assert_eq!(look(&mut timers, now, 49_999), (vec![], Some(1)));
         assert_eq!(look(&mut timers, now, 50_000), (vec!["/a/".to_owned()], Some(1)));
         assert_eq!(look(&mut timers, now, 50_001), (vec!["/ns/schedules/e".to_owned()], Some(3000)));
+    }
+
+    #[test]
+    fn a_refused_timer_is_tried_less_and_less_often() {
+        let (mut timers, mut now) = (Timers::default(), Instant::now());
+        let schedule = timer("/ns/schedules/e", 5, r#"{"until_ms":7}"#);
+        let mut fail = |timers: &mut Timers, error: Error| {
+            let key = timers.take_due(now, 7)[0].timer_key();
+            timers.back_off(key, &error, now);
+            let pause = timers.next_check(now, 7).unwrap() - now;
+            now += pause;
+            pause.as_secs()
+        };
+        timers.set(&schedule, Instant::now());
+        assert_eq!(fail(&mut timers, crate::error::Unavailable::Timeout.into()), 3);
+        assert_eq!(fail(&mut timers, Rejection::NoSpace.into()), 3);
+        let pauses = [(); 9].map(|()| fail(&mut timers, Rejection::RequestTooLarge.into()));
+        assert_eq!(pauses, [6, 12, 24, 48, 96, 192, 384, 600, 600]);
+        timers.set(&schedule, Instant::now());
+        assert_eq!(fail(&mut timers, Rejection::RequestTooLarge.into()), 6, "it was set again");
+    }
+
+    #[tokio::test]
+    async fn other_tasks_run_between_two_timers() {
+        let done = Cell::new(0);
+        let mut work = pin!(map_yielding(vec![1, 2, 3], |number| done.set(number)));
+        for number in 1..=3 {
+            assert!(futures::poll!(&mut work).is_pending());
+            assert_eq!(done.get(), number);
+        }
     }
 
     #[test]

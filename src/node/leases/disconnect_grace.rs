@@ -2,18 +2,19 @@
 //!
 //! A stream that seems open may have a dead client, so it renews nothing. A closed one shortens the session if its client has requested that,
 //! unless another stream of the session is open on this member. The shorter life is in the log: members with other streams of the session read it
-//! there, and renew the session once.
+//! there, and renew the session once. A stream does neither after its client has lost the right to renew the session.
 
 use model::{Command, Identity, LeaseCheckpoint, LeaseId};
 
 use crate::error::Error;
 use crate::handle::Handle;
-use crate::sub_handles::Sessions;
+use crate::sub_handles::{AccessControl, Sessions};
 
 /// Open stream of a session with a grace period. Dropping it counts the stream as closed.
 #[derive(Debug)]
 pub struct DisconnectGrace {
     handle: Handle,
+    identity: Identity,
     lease: LeaseId,
     seconds: i64,
     is_waived: bool,
@@ -23,9 +24,9 @@ impl Sessions<'_> {
     /// Registers a stream of a session. After its last stream has closed, the session ends in `seconds`, unless it is renewed. With 0, it ends at
     /// once.
     #[must_use]
-    pub fn disconnect_grace(self, lease: LeaseId, seconds: i64) -> DisconnectGrace {
+    pub fn disconnect_grace(self, identity: Identity, lease: LeaseId, seconds: i64) -> DisconnectGrace {
         self.handle.inner().session_streams.opened(lease);
-        DisconnectGrace { handle: self.handle.plain(), lease, seconds, is_waived: false }
+        DisconnectGrace { handle: self.handle.plain(), identity, lease, seconds, is_waived: false }
     }
 
     /// Shortens the remaining life of a session to `seconds`, until its next renewal. Never extends it.
@@ -40,6 +41,11 @@ impl Sessions<'_> {
 }
 
 impl DisconnectGrace {
+    /// Renews the session. Returns false if the client may no longer do that, or if no leader answers.
+    pub async fn renew(&self) -> bool {
+        self.is_permitted() && self.handle.leases().keep_alive(self.lease).await.is_ok()
+    }
+
     /// Closes the stream without an effect on the session, because the member closed the stream or the session has ended.
     pub fn waive(mut self) {
         self.is_waived = true;
@@ -56,12 +62,17 @@ impl DisconnectGrace {
     pub const fn explains(&self, remaining: i64) -> bool {
         remaining <= self.seconds
     }
+
+    fn is_permitted(&self) -> bool {
+        !AccessControl::is_withdrawn(&self.identity)
+            && self.handle.auth().permit_renewal(&self.identity, self.lease).is_ok()
+    }
 }
 
 impl Drop for DisconnectGrace {
     fn drop(&mut self) {
         let is_last = self.handle.inner().session_streams.closed(self.lease);
-        if self.is_waived || !is_last {
+        if self.is_waived || !is_last || !self.is_permitted() {
             return;
         }
         let (handle, lease, seconds) = (self.handle.clone(), self.lease, self.seconds);

@@ -9,7 +9,6 @@ use serde_json::Value;
 use utoipa::ToSchema;
 
 use crate::locks::holder::locks_of;
-use crate::locks::signed_token::HeldClaim;
 use crate::problem::documents::{Holder, Mode};
 use crate::request::resource::Resource;
 use crate::sessions::record::Lifetime;
@@ -105,16 +104,15 @@ impl ClaimDocument {
         let record = ClaimRecord::read(&claim.value);
         let named = |folders: &[ResourceKind]| folders.contains(&resource.kind).then(|| resource.name.clone());
         let mode = mode_of(claim, &record);
+        // Several claims may hold permits of a semaphore.
+        let alone = if resource.kind == ResourceKind::Semaphores { Mode::Shared } else { Mode::Exclusive };
         Self {
             lock: named(&[ResourceKind::Locks, ResourceKind::RwLocks]),
             semaphore: named(&[ResourceKind::Semaphores]),
             lock_set: named(&[ResourceKind::LockSets]),
             state: ClaimState::of(claim),
             token: claim.is_held().then(|| claim.token.get()),
-            token_jws: claim
-                .is_held()
-                .then(|| rest.signed_token(caller, held(resource, claim, &record, mode)))
-                .flatten(),
+            token_jws: rest.signed_token(caller, resource, claim, mode.unwrap_or(alone)),
             position: (!claim.is_held()).then(|| claim.ahead()),
             holder,
             session: SessionId::of(claim.lease).to_string(),
@@ -129,14 +127,6 @@ impl ClaimDocument {
             revision: claim.revision.get(),
         }
     }
-}
-
-/// Content of a signed token for a claim. Semaphores are shared, because several claims may hold permits.
-fn held(resource: &Resource, claim: &Claim, record: &ClaimRecord, mode: Option<Mode>) -> HeldClaim {
-    let alone = if resource.kind == ResourceKind::Semaphores { Mode::Shared } else { Mode::Exclusive };
-    let locks = if resource.kind == ResourceKind::LockSets { &record.keys[..] } else { &[] };
-    let locks = locks.iter().filter_map(|key| Some(key.rsplit_once('/')?.0.to_owned())).collect();
-    HeldClaim { lock: resource.etcd_name(), locks, mode: mode.unwrap_or(alone), token: claim.token, lease: claim.lease }
 }
 
 /// Mode of a claim on a read-write lock.

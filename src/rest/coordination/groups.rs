@@ -36,6 +36,9 @@ use crate::state::{ReadAt, Rest};
 /// Size of the members in bytes of JSON at which the document of a group is full. A group has no pages, so this is more than a page has.
 const MEMBERS_BYTES_MAX: usize = 32 * 1024 * 1024;
 
+/// Number of members that have names in the document of a group. Each name costs a read.
+const NAMED_MAX: usize = 10_000;
+
 bodies! {
     /// A new member with an open session. All fields are optional.
     #[schema(example = json!({"value": "10.0.0.7:8080"}))]
@@ -57,7 +60,7 @@ pub(crate) struct GroupMember {
     /// Its session.
     #[schema(examples("694d805f7877a227"))]
     pub(crate) session: String,
-    /// The name of its session, if it has one. Not in events.
+    /// The name of its session, if it has one. Only for the first 10,000 members, and not in events.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) name: Option<String>,
     /// Its value.
@@ -242,7 +245,7 @@ pub(crate) async fn show(State(rest): State<Rest>, Call(caller, group): Call) ->
     let keys = rest.handle.keys(&caller, KeyRange::prefix(group.prefix())).await.map_err(Problem::of_read)?;
     let bytes = bytes_of(keys.iter());
     let mut state = rest.rendering.run(&group.namespace, bytes, || GroupState::of(&group, &keys)).await;
-    for member in &mut state.members {
+    for member in state.members.iter_mut().take(NAMED_MAX) {
         member.name = name_of_session(rest.latest(&caller), &group.namespace, &member.session).await;
     }
     let bytes = bytes + state.members.iter().flat_map(|member| &member.name).map(String::len).sum::<usize>();

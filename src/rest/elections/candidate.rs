@@ -12,7 +12,6 @@ use serde_json::Value;
 use utoipa::ToSchema;
 
 use crate::locks::holder::{name_of_session, session_of};
-use crate::locks::signed_token::HeldClaim;
 use crate::problem::documents::Mode;
 use crate::rendering::{bytes_of, render};
 use crate::request::duration::Span;
@@ -169,14 +168,12 @@ impl Leader {
 impl Candidacy {
     /// The document of `claim` in `election`.
     pub(crate) async fn of(rest: &Rest, caller: &Identity, election: &Resource, claim: &Claim) -> Self {
-        let (lock, mode) = (election.etcd_name(), Mode::Exclusive);
-        let held = HeldClaim { lock, locks: Vec::new(), mode, token: claim.token, lease: claim.lease };
         let leads = claim.is_held();
         Self {
             election: election.name.clone(),
             state: if leads { CandidateState::Leader } else { CandidateState::Candidate },
             token: leads.then(|| claim.token.get()),
-            token_jws: if leads { rest.signed_token(caller, held) } else { None },
+            token_jws: rest.signed_token(caller, election, claim, Mode::Exclusive),
             position: (!leads).then(|| claim.ahead()),
             leader: if leads { None } else { leader_before(rest, caller, election, claim).await },
             session: SessionId::of(claim.lease).to_string(),

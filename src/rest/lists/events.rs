@@ -256,6 +256,7 @@ impl ListStream {
         (self.seen, self.due) = (revision, Instant::now());
         self.changed.clear();
         let stream = self.rest.handle.watch(QUEUED_MESSAGES);
+        stream.set_reader(&self.list.caller.user);
         let range = KeyRange::prefix(self.list.prefix.clone());
         stream.create(WatchRequest::new(range).starting_at(revision.next())).await;
         Phase::Live(stream)

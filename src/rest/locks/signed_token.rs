@@ -6,35 +6,35 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use axum::response::IntoResponse;
-use model::{Identity, LeaseId, Revision};
-use recipes::names::SessionId;
+use model::Identity;
+use node::Claim;
+use recipes::names::{SessionId, escape};
+use recipes::{Place, ResourceKind};
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::problem::documents::Mode;
+use crate::request::resource::Resource;
 use crate::state::Rest;
 
 /// Lifetime of a signed token. A client that holds a lock for longer reads its claim again, and gets a new token. Old keys must stay published for
 /// the same time.
 const LIFE_SECONDS: u64 = 3600;
 
-/// A held claim, for a signed token.
-pub(crate) struct HeldClaim {
-    /// Name of the lock, set or election for etcd clients, which is unique across namespaces.
-    pub(crate) lock: String,
-    /// Names of the locks of a set, in the same form.
-    pub(crate) locks: Vec<String>,
-    pub(crate) mode: Mode,
-    pub(crate) token: Revision,
-    pub(crate) lease: LeaseId,
+/// What a claim holds, by names that are unique across namespaces. Those of locks and elections are the names for etcd clients.
+#[derive(Debug, Serialize)]
+#[serde(untagged)]
+enum Held {
+    One { lock: String },
+    // It has no `lock`, because in namespace `-` a client can give its set the name of any lock.
+    Set { lock_set: String, locks: Vec<String> },
 }
 
 /// Content of a signed token.
 #[derive(Debug, Serialize)]
 struct Claims {
-    lock: String,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    locks: Vec<String>,
+    #[serde(flatten)]
+    held: Held,
     mode: Mode,
     token: i64,
     session: String,
@@ -80,17 +80,36 @@ impl From<&PublicKey> for Jwk {
     }
 }
 
+impl Held {
+    /// The locks of a set come from the places of the claim, because clients can rewrite its record.
+    fn of(resource: &Resource, claim: &Claim) -> Self {
+        if resource.kind != ResourceKind::LockSets {
+            return Self::One { lock: resource.etcd_name() };
+        }
+        let name = |place: &Place| Some(String::from_utf8_lossy(place.line().strip_suffix(b"/")?).into_owned());
+        let lock_set =
+            format!("/{}/{}/{}", resource.namespace.as_str(), resource.kind.folder(), escape(&resource.name));
+        Self::Set { lock_set, locks: claim.places.iter().filter_map(name).collect() }
+    }
+}
+
 impl Rest {
-    /// Signs a token for `caller`, if this member has a key. Only the user who opened the session gets one, because any client with the token can act
-    /// as the holder.
-    pub(crate) fn signed_token(&self, caller: &Identity, held: HeldClaim) -> Option<String> {
-        let keys = self.fencing_keys.as_ref()?;
-        let HeldClaim { lock, locks, mode, token, lease } = held;
-        self.handle.leases().info(lease).filter(|info| caller.owns(&info.owner))?;
-        let (session, epoch) = (SessionId::of(lease).to_string(), self.epoch().to_string());
+    /// Signs a token for a claim that holds, if this member has a key. Only the user who opened the session gets one, and only with the rights to
+    /// the keys of the claim, because any client with the token can act as the holder.
+    pub(crate) fn signed_token(
+        &self,
+        caller: &Identity,
+        resource: &Resource,
+        claim: &Claim,
+        mode: Mode,
+    ) -> Option<String> {
+        let keys = self.fencing_keys.as_ref().filter(|_| claim.is_held())?;
+        self.handle.leases().info(claim.lease).filter(|info| caller.owns(&info.owner))?;
+        self.handle.locks().permit_claim(caller, claim).ok()?;
+        let (session, epoch) = (SessionId::of(claim.lease).to_string(), self.epoch().to_string());
         let iat = self.handle.wall_clock_ms() / 1000;
         let exp = iat + LIFE_SECONDS;
-        keys.sign(&Claims { lock, locks, mode, token: token.get(), session, epoch, iat, exp })
+        keys.sign(&Claims { held: Held::of(resource, claim), mode, token: claim.token.get(), session, epoch, iat, exp })
     }
 }
 

@@ -3,9 +3,9 @@
 use bytes::Bytes;
 use model::KeyRange;
 
-/// The keys with `prefix` after `last`.
+/// The keys with `prefix` after `last`, which can be any key: clients can forge page tokens.
 pub(crate) fn after(prefix: &Bytes, last: &[u8]) -> KeyRange {
-    KeyRange::prefix(prefix.clone()).rest_from([last, &[0]].concat().into())
+    KeyRange::prefix(prefix.clone()).rest_from(Bytes::from([last, &[0]].concat()).max(prefix.clone()))
 }
 
 #[cfg(test)]
@@ -18,6 +18,7 @@ mod tests {
         assert!(
             range.contains(b"a/5\0") && range.contains(b"a/6") && !range.contains(b"a/5") && !range.contains(b"a0")
         );
+        assert_eq!(after(&Bytes::from_static(b"a/b/"), b"a/"), KeyRange::prefix(Bytes::from_static(b"a/b/")));
         let all = after(&Bytes::new(), b"\xff");
         assert!(all.contains(b"\xff\0") && !all.contains(b"\xff"));
         let high = after(&Bytes::from_static(b"\xff"), b"\xffa");

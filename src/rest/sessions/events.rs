@@ -16,8 +16,8 @@ use axum::response::Response;
 use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
-use model::{Change, Event, EventKind, KeyRange, Revision};
-use node::{Claim, DisconnectGrace, SessionFact, SessionFeed};
+use model::{KeyRange, Revision};
+use node::{Claim, DisconnectGrace, SessionChange, SessionFact, SessionFeed};
 use recipes::names::{Namespace, SessionId};
 use serde::Serialize;
 use tokio::task::coop::consume_budget;
@@ -33,9 +33,6 @@ use crate::sessions::claims::{CLAIMS_MAX, SessionClaim, claimed_resources};
 use crate::sessions::notice::{Notice, NoticeKind};
 use crate::sessions::{Session, SessionState, find_record, not_found};
 use crate::state::Rest;
-
-/// Maximum number of keys in a change that the stream compares with its claims. After a larger one it reads all claims, as after a gap.
-const CHANGED_KEYS_MAX: usize = 1000;
 
 /// The end of a claim or a candidacy.
 #[derive(Debug, Serialize, ToSchema)]
@@ -113,10 +110,10 @@ pub(crate) async fn follow(
     let record = record.ok_or_else(|| not_found(id))?;
     let feed = rest.handle.sessions().follow(id.lease()).await.map_err(Problem::of_read)?;
     let grace = record.disconnect_grace_s.and_then(|seconds| i64::try_from(seconds).ok());
-    let grace = grace.map(|seconds| rest.handle.sessions().disconnect_grace(id.lease(), seconds));
-    if grace.is_some() {
+    let grace = grace.map(|seconds| rest.handle.sessions().disconnect_grace(caller.identity(), id.lease(), seconds));
+    if let Some(grace) = &grace {
         // Another stream may have closed just before. If this renewal fails, the client can still send a keepalive within the grace.
-        let _ = rest.handle.leases().keep_alive(id.lease()).await;
+        grace.renew().await;
     }
     let session = Session::of(&rest, id, record, rest.handle.revision());
     let own = KeyRange::Single(namespace.session_record(id));
@@ -230,9 +227,9 @@ impl SessionEvents {
 
     /// Renews the session once, if another stream of it has closed.
     async fn renew_once(&mut self, remaining: i64) {
-        if !self.has_renewed && self.grace.as_ref().is_some_and(|grace| grace.explains(remaining)) {
+        if let Some(grace) = self.grace.as_ref().filter(|grace| !self.has_renewed && grace.explains(remaining)) {
             // If this fails, the client can still send a keepalive within the grace.
-            self.has_renewed = self.rest.handle.leases().keep_alive(self.id.lease()).await.is_ok();
+            self.has_renewed = grace.renew().await;
         }
     }
 
@@ -266,22 +263,14 @@ impl SessionEvents {
         self.frames.push_back(Frame::event("ended", &SessionEnded { session: self.id.to_string() }));
     }
 
-    async fn handle_change(&mut self, change: &Change) {
-        let is_gap = change.events.len() > CHANGED_KEYS_MAX;
-        let notice_key = self.namespace.notice_key(self.id);
-        let is_notice = |event: &&Event| event.kind == EventKind::Put && event.kv.key == notice_key;
-        let notice = change.events.iter().take(CHANGED_KEYS_MAX).find(is_notice);
-        let notice = notice.and_then(|event| Notice::read(&event.kv.value));
+    async fn handle_change(&mut self, change: &SessionChange) {
+        let notice = change.notice(&self.namespace.notice_key(self.id)).and_then(Notice::read);
         if let Some(Notice { kind: NoticeKind::RevokeRequested, resource, reason, .. }) = notice {
             self.frames.push_back(Frame::event("revoke-requested", &RevokeRequested { resource, reason }));
         }
         // The end of a session has an event of its own.
         if self.rest.handle.leases().known_ttl(self.id.lease()).is_some() {
-            self.read_claims(|resource| {
-                let prefix = resource.prefix();
-                is_gap || change.events.iter().any(|event| event.kv.key.starts_with(&prefix))
-            })
-            .await;
+            self.read_claims(|resource| change.touches(&resource.prefix())).await;
         }
     }
 

@@ -6,12 +6,12 @@ use std::sync::Arc;
 use bytes::Bytes;
 use model::{
     AlarmChange, AuthCommand, Change, Command, Event, EventKind, Identity, KeyRange, KeyValue, LeaseChange,
-    LeaseCheckpoint, LeaseId, Level, LogId, Proposal, Rejection, Revision, Right, Rights, SetQuota, Usage,
+    LeaseCheckpoint, LeaseId, Level, LogId, Proposal, Rejection, Revision, Right, RightSet, Rights, SetQuota, Usage,
 };
 use recipes::sync::election_led;
 use recipes::{Guard, Ledger};
 
-use crate::apply::long_work::KEYS_OF_A_MILLISECOND;
+use crate::apply::long_work::{KEYS_OF_A_MILLISECOND, work_if_long};
 use crate::apply::machine::Group;
 use crate::apply::outcome::Outcome;
 use crate::apply::queues::Queues;
@@ -36,7 +36,8 @@ const USER_KEY_BYTES_MAX: usize = 4096;
 const SHORT_OPERATIONS_MAX: usize = 16;
 
 impl Machine {
-    /// Whether a command has many operations, reads a range, or ends a lease with much data.
+    /// Whether a command has many operations, reads a range, or ends a lease with much data. Recipes are judged when they
+    /// have been decoded.
     fn may_take_long(&self, command: &Command) -> bool {
         match command {
             Command::Delete(delete) => delete.range.is_wide(),
@@ -69,18 +70,9 @@ impl Machine {
             return Ok(Err(rejection));
         }
         group.now_ms = proposal.proposed_at_ms;
-        let (identity, long_work) = (proposal.identity, self.long_work);
-        let result = if self.may_take_long(&proposal.command) {
-            let (mut command, mut result) = (Some(proposal.command), Ok(Outcome::Nothing));
-            long_work(&mut || {
-                if let Some(command) = command.take() {
-                    result = self.carry_out(group, (log_id, &identity), command);
-                }
-            });
-            result
-        } else {
-            self.carry_out(group, (log_id, &identity), proposal.command)
-        };
+        let result = work_if_long(self.may_take_long(&proposal.command), self.long_work, || {
+            self.carry_out(group, (log_id, &proposal.identity), proposal.command)
+        });
         match result {
             Ok(outcome) => Ok(Ok(outcome)),
             Err(ReadError::Rejected(rejection)) => Ok(Err(rejection)),
@@ -110,12 +102,14 @@ impl Machine {
             Command::Recipe(encoded) => {
                 let is_release = recipes::Command::is_release(&encoded);
                 let recipe = recipes::Command::decode(encoded).map_err(malformed)?;
-                let (outcome, written) = self.recipe(group, identity, &recipe)?;
-                if !is_release && !recipe.takes_message() {
-                    self.shared.tenants.read().admit(&written.events)?;
-                }
-                self.take_in(group, written)?;
-                Ok(outcome)
+                work_if_long(recipe.may_take_long(), self.long_work, || {
+                    let (outcome, written) = self.recipe(group, identity, &recipe)?;
+                    if !is_release && !recipe.takes_message() {
+                        self.shared.tenants.read().admit(&written.events)?;
+                    }
+                    self.take_in(group, written)?;
+                    Ok(outcome)
+                })
             }
             Command::Guarded { guards, command } => {
                 let guards = recipes::decode_guards(guards).map_err(malformed)?;
@@ -166,6 +160,7 @@ impl Machine {
             caller,
             right: Right::Write,
             has_space: true,
+            permitted: LeaseId::NONE,
         };
         if let Command::Recipe(encoded) = command
             && recipes::was_answered(&mut ledger, encoded)?
@@ -237,12 +232,20 @@ impl Machine {
         recipe: &recipes::Command,
     ) -> Result<(Outcome, Written), ReadError> {
         let auth = Arc::clone(&self.auth);
-        let caller = Caller { identity, rights: auth.rights(identity)? };
+        let of_timer = if identity.is_cluster() && auth.enabled { rights_of_timer(recipe) } else { None };
+        let caller = Caller { identity, rights: of_timer.as_ref().map_or_else(|| auth.rights(identity), Ok)? };
         let required = recipe.permission();
         let is_space_used_up = self.alarms.is_space_used_up();
         self.write(group, caller.rights, |batch, queues| {
-            let mut ledger =
-                BatchLedger { batch, queues, auth: &auth, caller, right: required.right, has_space: !is_space_used_up };
+            let mut ledger = BatchLedger {
+                batch,
+                queues,
+                auth: &auth,
+                caller,
+                right: required.right,
+                has_space: !is_space_used_up,
+                permitted: LeaseId::NONE,
+            };
             ledger.permit(required.owner)?;
             let outcome = recipes::apply(recipe, &mut ledger).map(Outcome::Recipe)?;
             if is_space_used_up && batch.takes_space() {
@@ -380,6 +383,14 @@ impl Machine {
         }
         Outcome::LeasesCheckpointed
     }
+}
+
+/// The rights of a command that ends a timer. Clients can forge the records that it follows, so it has the limits of a user
+/// other than root, and only the keys that it needs.
+fn rights_of_timer(recipe: &recipes::Command) -> Option<Rights> {
+    let rights = RightSet::of(&[Right::Read, Right::Write]);
+    let granted: Vec<_> = recipe.keys_of_timer()?.into_iter().map(|range| (rights, range)).collect();
+    Some(Rights::new(false, &granted))
 }
 
 fn concerns_lease(event: &Event) -> bool {

@@ -54,13 +54,14 @@ fn delete_all<'k>(
 /// command's client.
 pub(crate) fn end_without_key(batch: &mut WriteBatch<'_>, rights: &Rights) -> Result<(), ReadError> {
     let mut leases = batch.without_their_key();
-    leases.retain(|lease| batch.leases().read().ends_for(*lease, rights));
+    // The limit comes first, because it also bounds the check of the rights to these keys.
     if !rights.is_all() && leases.len() > 1 {
         let all: DataSize = leases.iter().map(|lease| batch.leases().read().size(*lease)).sum();
         if all.keys > ENDED_KEYS_MAX || all.kib > DataSize::USER_KIB_MAX {
             return Err(Rejection::RequestTooLarge.into());
         }
     }
+    leases.retain(|lease| batch.leases().read().ends_for(*lease, rights));
     leases.iter().for_each(|lease| batch.end_lease(*lease));
     if batch.uses_ending_lease() {
         return Err(Rejection::LeaseNotFound.into());

@@ -29,12 +29,19 @@ pub(crate) struct BatchLedger<'a, 'd> {
     pub(crate) right: Right,
     /// Whether puts are allowed; otherwise only deletes are.
     pub(crate) has_space: bool,
+    /// The last lease that a put has checked. The result does not change during a command.
+    pub(crate) permitted: LeaseId,
 }
 
 impl BatchLedger<'_, '_> {
     fn may_write(&self, key: &[u8]) -> Result<(), Rejection> {
         let rights = self.caller.rights;
         rights.may_with_key(Right::Write, key).or_else(|_| rights.may_with_key(self.right, key))
+    }
+
+    /// A write reads the key's present version again. For users other than root, that counts towards the limit of reads.
+    fn check_write_cost(&self) -> Result<(), Rejection> {
+        if self.caller.rights.is_all() { Ok(()) } else { self.batch.check_cost() }
     }
 }
 
@@ -111,10 +118,12 @@ impl Ledger for BatchLedger<'_, '_> {
 
     fn put(&mut self, key: Bytes, value: Bytes, lease: LeaseId) -> Result<(), ReadError> {
         self.may_write(&key)?;
+        self.check_write_cost()?;
         // For the subject of an access token, the owner of the command was checked instead. A notified session has the
         // key on its own lease.
-        if self.caller.identity.grant.is_none() {
+        if self.caller.identity.grant.is_none() && lease.is_some() && lease != self.permitted {
             self.caller.may_write_lease(self.batch.leases(), lease)?;
+            self.permitted = lease;
         }
         if !self.caller.rights.is_all() {
             self.batch.leases().read().admit_to(lease, DataSize { keys: 1, kib: 0 })?;
@@ -127,6 +136,7 @@ impl Ledger for BatchLedger<'_, '_> {
 
     fn delete(&mut self, key: &Bytes) -> Result<(), ReadError> {
         self.may_write(key)?;
+        self.check_write_cost()?;
         let victim = self.batch.get(key)?.ok_or(Rejection::KeyNotFound)?;
         if victim.mod_revision == self.batch.revision() {
             return Err(Rejection::DuplicateKey.into());

@@ -4,6 +4,7 @@
 //! The machine writes under a short lock, only for commands that affect a lease, and records each change for the next
 //! flush. Keys are copied, because they outlive their log entries.
 
+use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
 
@@ -18,6 +19,9 @@ use crate::{DataSize, Fault};
 
 /// Maximum number of keys that other clients' recipes attach to a session: notices and leaderships.
 const GIVEN_KEYS_MAX: usize = 1000;
+
+/// Maximum number of such keys that the checks of all leases of one transaction pass.
+const PASSED_KEYS_MAX: usize = if cfg!(test) { 20 } else { 10_000 };
 
 /// The rights by which a client attaches keys to its own lease.
 const OWN_KEYS: [Right; 3] = [Right::Write, Right::TakePart, Right::Acknowledge];
@@ -61,10 +65,16 @@ impl Lease {
     /// A lease without keys belongs to its owner alone. One with keys belongs to every client that may write all of
     /// them, as in etcd. The owner needs less: a right to each key that it has attached itself, directly or by a recipe.
     /// Until it has attached one, nothing shows the tenant of the lease. So a token must have the rights of the granting one.
-    fn permit(&self, identity: &Identity, rights: &Rights) -> Result<(), Rejection> {
+    /// `passed` counts the keys of other clients' recipes that the check passes.
+    fn permit(&self, identity: &Identity, rights: &Rights, passed: &Cell<usize>) -> Result<(), Rejection> {
         if identity.owns(&self.owner) {
-            let has_own_keys = !self.keys.iter().take(GIVEN_KEYS_MAX).all(is_given);
-            let is_own = (has_own_keys || *identity.lease_owner() == *self.owner) && self.is_within(rights, is_given);
+            let passes = |key: &Bytes| {
+                let is_given = is_given(key);
+                passed.set(passed.get() + usize::from(is_given));
+                is_given
+            };
+            let has_own_keys = || !self.keys.iter().take(GIVEN_KEYS_MAX).all(passes);
+            let is_own = (*identity.lease_owner() == *self.owner || has_own_keys()) && self.is_within(rights, passes);
             return if is_own { Ok(()) } else { Err(Rejection::PermissionDenied) };
         }
         if self.keys.is_empty() && !self.owner.is_empty() {
@@ -83,8 +93,8 @@ impl Lease {
 /// Whether recipes of other clients attach this key to a session: a notice, or a leadership.
 fn is_given(key: &Bytes) -> bool {
     let Some((_, rest)) = namespace_of(key) else { return false };
-    let is_election = rest.split(|byte| *byte == b'/').count() == 3 && election_led(key).is_some();
-    is_election || rest.starts_with(NOTICES.as_bytes())
+    let is_leadership = || election_led(key).is_some() && rest.split(|byte| *byte == b'/').count() == 3;
+    rest.starts_with(NOTICES.as_bytes()) || is_leadership()
 }
 
 /// All leases.
@@ -212,7 +222,24 @@ impl LeaseTable {
 
     /// Checks that a client may attach keys to a lease, renew it and end it. A missing lease is not refused here.
     pub(crate) fn permit(&self, id: LeaseId, identity: &Identity, rights: &Rights) -> Result<(), Rejection> {
-        self.leases.get(&id).map_or(Ok(()), |lease| lease.permit(identity, rights))
+        self.leases.get(&id).map_or(Ok(()), |lease| lease.permit(identity, rights, &Cell::new(0)))
+    }
+
+    /// The same for several leases. It refuses them if their checks take too long.
+    pub(crate) fn permit_all(
+        &self,
+        ids: &BTreeSet<LeaseId>,
+        identity: &Identity,
+        rights: &Rights,
+    ) -> Result<(), Rejection> {
+        let passed = Cell::new(0);
+        for lease in ids.iter().filter_map(|id| self.leases.get(id)) {
+            lease.permit(identity, rights, &passed)?;
+            if passed.get() > PASSED_KEYS_MAX {
+                return Err(Rejection::RequestTooLarge);
+            }
+        }
+        Ok(())
     }
 
     /// Whether a client ends a lease when it deletes the lease's own key. It does not if the lease has keys of others too.

@@ -3,6 +3,8 @@
 //!
 //! Recipes are not checked here, but key by key in their port (`ledger.rs`).
 
+use std::collections::BTreeSet;
+
 use model::{Command, DeleteRequest, Identity, LeaseId, Op, PutRequest, Rejection, Right, Rights, TxnRequest};
 use parking_lot::RwLock;
 
@@ -54,23 +56,27 @@ fn is_taken(lease: LeaseId, identity: &Identity) -> bool {
 
 impl Caller<'_> {
     fn may_put(self, leases: &RwLock<LeaseTable>, put: &PutRequest) -> Result<(), Rejection> {
-        self.rights.may_with_key(Right::Write, &put.key)?;
-        if put.prev_kv {
-            self.rights.may_with_key(Right::Read, &put.key)?;
-        }
+        self.may_put_key(put)?;
         self.may_write_lease(leases, put.lease)
     }
 
-    /// Checks the right to attach a key to a lease, or to end it. No client may do that with a lease of the cluster,
-    /// not even root.
+    fn may_put_key(self, put: &PutRequest) -> Result<(), Rejection> {
+        self.rights.may_with_key(Right::Write, &put.key)?;
+        if put.prev_kv { self.rights.may_with_key(Right::Read, &put.key) } else { Ok(()) }
+    }
+
+    /// Checks the right to attach a key to a lease, or to end it.
     pub(crate) fn may_write_lease(self, leases: &RwLock<LeaseTable>, id: LeaseId) -> Result<(), Rejection> {
+        if self.depends_on_lease(id)? { leases.read().permit(id, self.identity, self.rights) } else { Ok(()) }
+    }
+
+    /// Whether that right depends on the owner and the keys of the lease. No client has it for a lease of the cluster,
+    /// not even root.
+    fn depends_on_lease(self, id: LeaseId) -> Result<bool, Rejection> {
         if is_taken(id, self.identity) {
             return Err(Rejection::PermissionDenied);
         }
-        if self.rights.is_all() || !id.is_some() {
-            return Ok(());
-        }
-        leases.read().permit(id, self.identity, self.rights)
+        Ok(!self.rights.is_all() && id.is_some())
     }
 
     fn may_delete(self, delete: &DeleteRequest) -> Result<(), Rejection> {
@@ -78,16 +84,28 @@ impl Caller<'_> {
         if delete.prev_kv { self.rights.may(Right::Read, &delete.range) } else { Ok(()) }
     }
 
-    /// Checks both branches, including nested transactions: the choice of the branch must not reveal data that the user
-    /// may not read.
+    /// Checks each lease once, because many puts can name a lease with many keys.
     fn may_txn(self, leases: &RwLock<LeaseTable>, txn: &TxnRequest) -> Result<(), Rejection> {
+        let mut named = BTreeSet::new();
+        self.may_txn_keys(txn, &mut named)?;
+        if named.is_empty() { Ok(()) } else { leases.read().permit_all(&named, self.identity, self.rights) }
+    }
+
+    /// Checks both branches, including nested transactions: the choice of the branch must not reveal data that the user
+    /// may not read. Adds the leases that need a check to `named`.
+    fn may_txn_keys(self, txn: &TxnRequest, named: &mut BTreeSet<LeaseId>) -> Result<(), Rejection> {
         self.rights.may_read_txn(txn)?;
         for op in txn.success.iter().chain(&txn.failure) {
             match op {
                 Op::Range(_) => {}
-                Op::Put(put) => self.may_put(leases, put)?,
+                Op::Put(put) => {
+                    self.may_put_key(put)?;
+                    if self.depends_on_lease(put.lease)? {
+                        named.insert(put.lease);
+                    }
+                }
                 Op::Delete(delete) => self.may_delete(delete)?,
-                Op::Txn(inner) => self.may_txn(leases, inner)?,
+                Op::Txn(inner) => self.may_txn_keys(inner, named)?,
             }
         }
         Ok(())

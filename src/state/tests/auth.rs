@@ -363,6 +363,28 @@ fn a_notice_does_not_take_a_lease_from_its_owner() {
     allowed(&mut rig, "writer", revoke(1));
 }
 
+#[test]
+fn a_transaction_checks_each_lease_once_and_passes_few_notices() {
+    let mut rig = Rig::in_memory();
+    with_users(&mut rig);
+    for lease in 1..=3 {
+        allowed(&mut rig, "writer", grant(lease));
+        for notice in 0..10 {
+            allowed(&mut rig, ROOT, put_leased(&format!("/{notice}/_notices/{lease}"), lease));
+        }
+    }
+    let puts_on = |leases: &[i64]| {
+        let put = |(nth, lease): (usize, &i64)| {
+            Op::Put(PutRequest { lease: LeaseId::new(*lease), ..put_request(&format!("b{nth}"), "") })
+        };
+        Command::Txn(txn(vec![Op::Txn(txn(leases.iter().enumerate().map(put).collect()))]))
+    };
+    allowed(&mut rig, "writer", puts_on(&[1, 2, 1, 2, 1, 2]));
+    assert_eq!(as_user(&mut rig, "writer", puts_on(&[1, 2, 3])), Err(Rejection::RequestTooLarge));
+    allowed(&mut rig, ROOT, put_leased("z", 2));
+    denied(&mut rig, "writer", puts_on(&[1, 2]));
+}
+
 /// The keys on these leases decide whether a repeated request is executed again.
 #[test]
 fn no_client_attaches_a_key_to_a_lease_of_the_cluster() {

@@ -10,8 +10,8 @@ use model::{
 use recipes::config::{EditDraft, Write};
 use recipes::sync::{Arrive, Increment, Nominate};
 use recipes::{
-    Campaign, Enqueue, GiveUp, GiveUpExtent, Notice, Notify, OpenSession, Proclaim, Release, Session, SessionRecord,
-    contender_key,
+    Amend, Amendment, Campaign, Enqueue, GiveUp, GiveUpExtent, Notice, Notify, OpenSession, Proclaim, Release, Session,
+    SessionRecord, contender_key,
 };
 
 use super::auth::{add_role, add_user, allow, grant_role};
@@ -25,12 +25,12 @@ fn member(name: &str) -> Identity {
     subject(name, &[Right::Read, Right::TakePart], "/pay/")
 }
 
-fn subject(name: &str, rights: &[Right], prefix: &str) -> Identity {
+pub(super) fn subject(name: &str, rights: &[Right], prefix: &str) -> Identity {
     let grant = Grant::new(vec![(RightSet::of(rights), bytes(prefix))]).unwrap();
     Identity::of_subject(format!("https://issuer#{name}"), Arc::new(grant))
 }
 
-fn secured() -> Rig {
+pub(super) fn secured() -> Rig {
     let mut rig = Rig::in_memory();
     for command in [add_user("root"), grant_role("root", "root"), model::AuthCommand::Enable] {
         rig.ok(Command::Auth(command));
@@ -394,6 +394,24 @@ fn the_right_to_take_part_makes_no_claim_of_another_key() {
     for command in claim_and_campaign("/pay/data/", 0xdb) {
         denied(&mut rig, &who, command);
     }
+}
+
+#[test]
+fn the_right_to_take_part_changes_no_key_without_a_lease_but_a_barrier() {
+    let mut rig = secured();
+    let (who, key) = (member("a"), || bytes("/pay/schedules/db"));
+    ok(&mut rig, &Identity::cluster(), put("/pay/schedules/db", "kept"));
+    let (prefix, term) = (bytes("/pay/schedules/"), rig.reader().revision());
+    for command in [
+        recipes::Command::GiveUp(GiveUp { record: key(), token: None, extent: GiveUpExtent::Whole }),
+        recipes::Command::Amend(Amend { record: key(), token: None, change: Amendment::Meta(bytes("{}")) }),
+        recipes::Command::Release(Release { key: key(), token: None }),
+        recipes::Command::Proclaim(Proclaim { prefix, term, value: bytes("mine"), about: None }),
+    ] {
+        denied(&mut rig, &who, recipe(&command));
+    }
+    ok(&mut rig, &Identity::cluster(), put("/pay/barriers/b", ""));
+    ok(&mut rig, &who, recipe(&Release { key: bytes("/pay/barriers/b"), token: None }.into()));
 }
 
 /// A member takes back the claim of a request that loses its rights. So a request without them must get no claim.

@@ -4,11 +4,15 @@
 //! scan serves all watchers that are about equally far behind. The first scans serve those that are furthest behind: these soon reach the others, and
 //! share the remaining scans with them.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
 use model::Revision;
 
 use super::Engine;
 use crate::message::{Selection, Selections, WatchEvents, WatchMessage};
 use crate::scan::{Finding, MissedChanges, Scan, ScanTarget, Scanned};
+use crate::scanned_memory::Charge;
 use crate::slab::Key;
 use crate::watcher::{Position, Stream, Watcher};
 
@@ -35,25 +39,28 @@ impl Engine {
             let Some(key) = self.served.pop_front() else { return };
             let Some(stream) = self.streams.get_mut(key) else { continue };
             let first = stream.behind.first().copied();
-            match first.filter(|_| stream.queue.has_space_beside(stream.reserved)) {
-                None => stream.is_served = false,
-                Some((next, watcher)) => {
-                    left = left.saturating_sub(1 + self.advance(watcher, next));
-                    self.served.push_back(key);
-                }
+            let first = first.filter(|_| stream.queue.has_space_beside(stream.reserved));
+            if let Some(checked) = first.and_then(|(next, watcher)| self.advance(watcher, next)) {
+                left = left.saturating_sub(1 + checked);
+                self.served.push_back(key);
+            } else if let Some(stream) = self.streams.get_mut(key) {
+                stream.is_served = false;
             }
         }
     }
 
-    /// Sends one message with missed events to a watcher. Returns the number of checked events.
-    fn advance(&mut self, key: Key<Watcher>, next: Revision) -> usize {
-        let Some(watcher) = self.watchers.get(key) else { return 0 };
+    /// Sends one message with missed events to a watcher. Returns the number of checked events; `None` if its stream has to wait for memory.
+    fn advance(&mut self, key: Key<Watcher>, next: Revision) -> Option<usize> {
+        let Some(watcher) = self.watchers.get(key) else { return Some(0) };
         // Both cases need a scan, even if the changes are still in memory: a watcher with a compacted start must get that error, and one that starts
         // at the compact revision itself must not get the previous versions of its keys.
         let starts_too_early = next == watcher.start && next <= self.history.compact_revision();
         if next < self.recent.start() || starts_too_early {
+            if !self.scanned_memory.has_room_for(&self.streams.get(watcher.stream)?.queue) {
+                return None;
+            }
             self.put(key, Position::Remote, next);
-            return 0;
+            return Some(0);
         }
         let (mut selections, mut bytes, mut checks, mut reached) = (Vec::new(), 0, 0, next);
         for kept in self.recent.since(next) {
@@ -67,19 +74,26 @@ impl Engine {
                 break;
             }
         }
-        if self.hand_over(key, self.revision(), selections, bytes) {
+        if self.hand_over(key, self.revision(), selections, bytes, None) {
             self.place(key, reached);
         }
-        checks
+        Some(checks)
     }
 
     /// Sends missed events to a watcher. Returns false if the queue has no space for them.
-    fn hand_over(&mut self, key: Key<Watcher>, revision: Revision, selections: Vec<Selection>, bytes: usize) -> bool {
+    fn hand_over(
+        &mut self,
+        key: Key<Watcher>,
+        revision: Revision,
+        selections: Vec<Selection>,
+        bytes: usize,
+        charge: Option<Arc<Charge>>,
+    ) -> bool {
         let Some(watcher) = self.watchers.get_mut(key) else { return true };
         let Some(stream) = self.streams.get_mut(watcher.stream) else { return true };
         let count: usize = selections.iter().map(Selection::len).sum();
         let Some(selections) = Selections::from_vec(selections) else { return true };
-        let events = WatchEvents { id: watcher.id, revision, prev_kv: watcher.prev_kv, selections };
+        let events = WatchEvents { id: watcher.id, revision, prev_kv: watcher.prev_kv, selections, charge };
         let is_taken = stream.queue.push(WatchMessage::Events(events), bytes);
         if is_taken {
             watcher.is_quiet = false;
@@ -101,8 +115,10 @@ impl Engine {
         (!targets.is_empty()).then_some(Scan(targets))
     }
 
-    /// Delivers the results of a scan. It skips watchers that were cancelled meanwhile. If a queue has no space, the watcher keeps its revision.
+    /// Delivers the results of a scan. It skips watchers that were cancelled meanwhile. If a queue has no space, or its reader no memory,
+    /// the watcher keeps its revision.
     pub(crate) fn finish_scan(&mut self, scanned: Scanned) {
+        let charges = self.charges(&scanned);
         for (key, finding) in scanned.findings {
             let Some(watcher) = self.watchers.get(key) else { continue };
             let (stream, next) = (watcher.stream, watcher.next);
@@ -115,7 +131,11 @@ impl Engine {
                     self.place(key, next.max(scanned_next));
                 }
                 Finding::Events { selections, bytes } => {
-                    if self.hand_over(key, scanned.revision, selections, bytes) {
+                    let charge = self.reader_of(key).and_then(|reader| charges.get(&reader));
+                    let is_refused = bytes > 0 && charge.is_some_and(Option::is_none);
+                    if !is_refused
+                        && self.hand_over(key, scanned.revision, selections, bytes, charge.cloned().flatten())
+                    {
                         self.place(key, next.max(scanned.next));
                     } else {
                         self.put(key, Position::Behind, next);
@@ -124,6 +144,27 @@ impl Engine {
             }
             self.start_serving(stream);
         }
+    }
+
+    /// Counts the findings of a scan for their readers. `None` for a reader that is at its limit.
+    fn charges(&self, scanned: &Scanned) -> BTreeMap<Arc<str>, Option<Arc<Charge>>> {
+        let mut found = BTreeMap::<Arc<str>, usize>::new();
+        for (key, finding) in &scanned.findings {
+            if let Finding::Events { bytes: bytes @ 1.., .. } = finding
+                && let Some(reader) = self.reader_of(*key)
+            {
+                *found.entry(reader).or_default() += bytes;
+            }
+        }
+        let charge = |(reader, bytes): (Arc<str>, usize)| {
+            let charge = self.scanned_memory.charge(&reader, bytes.min(scanned.bytes));
+            (reader, charge)
+        };
+        found.into_iter().map(charge).collect()
+    }
+
+    fn reader_of(&self, key: Key<Watcher>) -> Option<Arc<str>> {
+        self.streams.get(self.watchers.get(key)?.stream)?.queue.reader()
     }
 
     /// Ends a watcher whose next revision was compacted.

@@ -272,3 +272,29 @@ async fn a_client_that_asks_without_reading_stops_only_itself() {
     drop(unread);
     member.stop().await;
 }
+
+#[tokio::test]
+async fn compacted_watchers_count_in_the_memory_until_they_are_cancelled() {
+    let member = Member::start().await;
+    let mut kv = member.kv().await;
+    kv.put(put("k", "1")).await.expect("a put");
+    kv.compact(CompactionRequest { revision: 2, ..Default::default() }).await.expect("a compaction");
+    let (key, range_end) = (vec![b'a'; 60_000].into(), vec![b'b'; 60_000].into());
+    let too_early = WatchCreateRequest { key, range_end, start_revision: 1, ..Default::default() };
+    let (mut stream, mut compacted) = (Stream::open(&member).await, 0);
+    // At the limit, the member refuses the watcher, or has no memory for the response and ends the stream.
+    'filling: loop {
+        stream.ask(RequestUnion::CreateRequest(too_early.clone())).await;
+        for _ in ["created", "compacted"] {
+            match timeout(PATIENCE, stream.responses.message()).await.expect("a response in time") {
+                Ok(response) if response.as_ref().expect("not the end").cancel_reason.is_empty() => {}
+                Ok(_) | Err(_) => break 'filling,
+            }
+        }
+        compacted += 1;
+        assert!(compacted < 5_000, "more than the memory of an address");
+    }
+    assert!(compacted > 4_000, "refused after {compacted}");
+    drop(stream);
+    member.stop().await;
+}

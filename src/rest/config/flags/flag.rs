@@ -24,6 +24,9 @@ use crate::config::secret::is_sealed;
 /// Error text for an evaluated item that is not a flag.
 pub(crate) const EXPECTED: &str = "a flag is an object with `state`, `variants` and `defaultVariant`";
 
+/// Maximum length of an error text in characters. It can quote values of the flag or of the context.
+const ERROR_CHARS_MAX: usize = 300;
+
 /// A stored flag.
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -110,7 +113,11 @@ pub(crate) fn is_flag(item: &Item) -> bool {
 
 /// Evaluates the flag that is stored in `item`.
 pub(crate) fn evaluate(key: &str, item: &Item, context: &mut Context) -> Result<Evaluated, NotEvaluated> {
-    let fail = |error_code, error_details: String| NotEvaluated { key: key.to_owned(), error_code, error_details };
+    let fail = |error_code, details: String| NotEvaluated {
+        key: key.to_owned(),
+        error_code,
+        error_details: details.chars().take(ERROR_CHARS_MAX).collect(),
+    };
     let flag: Flag = serde_json::from_value(plain(item))
         .map_err(|error| fail("PARSE_ERROR", format!("{EXPECTED}; this one is not: {error}")))?;
     let Flag { state, mut variants, default_variant, targeting, metadata } = flag;
@@ -180,6 +187,17 @@ mod tests {
             (json!({"state": "enabled"}), Err("PARSE_ERROR")),
         ] {
             assert_eq!(value_and_reason(change.clone()), expected, "{change}");
+        }
+    }
+
+    #[test]
+    fn an_error_quotes_little_of_a_long_value() {
+        let long = "x".repeat(60_000);
+        for rule in [json!({"fractional": ["key", ["a", {"var": "x"}]]}), json!({"var": "x"}), json!({&long: []})] {
+            let flag = json!({"state": "ENABLED", "variants": {"a": 1}, "targeting": rule});
+            let mut context = Context::new(Map::from_iter([("x".to_owned(), json!(long))]), 0);
+            let error = evaluate("f", &item(&flag), &mut context).unwrap_err();
+            assert!(error.error_details.len() <= ERROR_CHARS_MAX);
         }
     }
 

@@ -26,7 +26,10 @@ pub(crate) fn choose<'v>(operands: &'v [Value], scope: Scope<'v, '_>) -> RuleVal
             scope.count_work(&key)?;
             (key.into_owned(), parts)
         }
-        parts => (own_key(scope.context), parts),
+        parts => {
+            scope.count_work(&scope.context["targetingKey"])?;
+            (own_key(scope.context), parts)
+        }
     };
     let Some(encoded) = encode(&key) else { return nothing };
     let mut ranges = Vec::with_capacity(parts.len());
@@ -50,7 +53,9 @@ pub(crate) fn choose<'v>(operands: &'v [Value], scope: Scope<'v, '_>) -> RuleVal
 /// Negative weights count as 0, as in flagd.
 fn parse_weight(weight: &Value) -> Result<u64, String> {
     let whole = weight.as_i64().map(|weight| u64::try_from(weight).unwrap_or(0));
-    whole.filter(|weight| *weight <= WEIGHTS_MAX).ok_or(format!("a weight is a whole number, not {weight}"))
+    whole
+        .filter(|weight| *weight <= WEIGHTS_MAX)
+        .ok_or_else(|| format!("a weight is a whole number up to {WEIGHTS_MAX}"))
 }
 
 fn own_key(context: &Value) -> Value {
@@ -150,6 +155,13 @@ mod tests {
         for wrong in [json!([["on", 33.3]]), json!([["on", i64::MAX]]), json!([["on"], "off"]), json!([[]])] {
             assert!(choose(wrong.as_array().unwrap(), Scope::new(&client, &Cell::default())).is_err(), "{wrong}");
         }
+    }
+
+    #[test]
+    fn a_long_targeting_key_counts_as_work() {
+        let client = json!({"$flagd": {"flagKey": "f"}, "targetingKey": "x".repeat(60_000)});
+        let (operands, work) = ([json!(["on"])], Cell::default());
+        assert!((0..100).any(|_| choose(&operands, Scope::new(&client, &work)).is_err()));
     }
 
     #[test]

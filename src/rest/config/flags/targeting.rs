@@ -41,7 +41,10 @@ impl<'v, 'e> Scope<'v, 'e> {
     ///
     /// The limit of work is exceeded.
     pub(crate) fn count_work(self, value: &Value) -> Result<(), String> {
-        self.work.set(self.work.get() + size(value));
+        // Measuring is work too, and each further flag of the request comes here.
+        if self.work.get() <= WORK_MAX {
+            self.work.set(self.work.get() + size(value));
+        }
         if self.work.get() <= WORK_MAX {
             Ok(())
         } else {

@@ -23,7 +23,7 @@ use crate::config::item::{ItemDocument, Plain, View, document, size};
 use crate::config::releases::diff::{JsonPatch, diff};
 use crate::config::releases::metadata::ReleaseMetadata;
 use crate::config::releases::read::{about, base_at, release_at};
-use crate::config::set::{ReleasePath, SetParams, SetPath, parse_version};
+use crate::config::set::{ReleasePath, SetParams, SetPath, check_name, parse_version};
 use crate::lists::Listing;
 use crate::middleware::envelope::REVISION;
 use crate::problem::Problem;
@@ -194,12 +194,13 @@ async fn read(
     rest.handle.range(caller, read).await.map_err(|error| page.problem(error))
 }
 
-/// The names of labels by the releases that they name.
+/// The names of labels by the releases that they name. Omits invalid names, which only etcd's API can write.
 fn names_by_version(labels: &[KeyValue]) -> BTreeMap<u64, Vec<String>> {
     let mut names = BTreeMap::<u64, Vec<String>>::new();
     for label in labels {
-        if let (Some(version), Some(name)) = (number(&label.value), label.key.rsplit(|byte| *byte == b'/').next()) {
-            names.entry(version).or_default().push(String::from_utf8_lossy(name).into_owned());
+        let name = label.key.rsplit(|byte| *byte == b'/').next().and_then(|name| str::from_utf8(name).ok());
+        if let (Some(version), Some(name)) = (number(&label.value), name.filter(|name| check_name("", name).is_ok())) {
+            names.entry(version).or_default().push(name.to_owned());
         }
     }
     names
@@ -297,4 +298,16 @@ pub(crate) async fn compare(
     let mut response = ([(CONTENT_TYPE, "application/json-patch+json")], json).into_response();
     response.headers_mut().insert(REVISION, rest.handle.revision().get().into());
     Ok(response)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_release_has_only_labels_with_valid_names() {
+        let label = |key: &'static str| KeyValue { key: key.into(), value: "1".into(), ..KeyValue::default() };
+        let names = names_by_version(&[label("labels/\u{1}"), label("labels/stable")]);
+        assert_eq!(names[&1], ["stable"]);
+    }
 }

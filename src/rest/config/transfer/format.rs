@@ -28,7 +28,7 @@ const TAR: &str = "application/x-tar";
 const ALIASED_NODES_MAX: usize = 50_000;
 const ALIASED_BYTES_MAX: usize = LARGE_JSON_BYTES_MAX;
 
-/// Maximum size of a file in YAML.
+/// Maximum size of an export as YAML, in one file or in several.
 const YAML_BYTES_MAX: usize = 2 * EXPORT_BYTES_MAX;
 
 /// A format.
@@ -68,14 +68,8 @@ impl Format {
     pub(crate) fn answer(self, transfer: Transfer, revision: Revision, at_ms: u64) -> Result<Response, Problem> {
         let (media_type, body) = match self {
             Self::Json => return Ok(reply(StatusCode::OK, revision, [], &transfer)),
-            Self::Yaml => (YAML, write_yaml(&transfer)?.into_bytes()),
-            Self::Tar => {
-                let files = transfer.sets.into_iter().map(|set| {
-                    let name = format!("{}/{}.yaml", set.app, set.env);
-                    Ok((name, write_yaml(&Transfer { sets: vec![set] })?))
-                });
-                (TAR, archive::write(&files.collect::<Result<Vec<_>, Problem>>()?, at_ms / 1000))
-            }
+            Self::Yaml => (YAML, write_yaml(&transfer, YAML_BYTES_MAX)?.into_bytes()),
+            Self::Tar => (TAR, archive::write(&write_files(transfer, YAML_BYTES_MAX)?, at_ms / 1000)),
         };
         let headers = [
             (CONTENT_TYPE, HeaderValue::from_static(media_type)),
@@ -126,15 +120,15 @@ impl ImportBody {
 }
 
 /// Text of limited length. Indentation can make YAML a hundred times longer than JSON.
-#[derive(Default)]
 struct YamlText {
     text: String,
+    bytes_max: usize,
     is_too_long: bool,
 }
 
 impl fmt::Write for YamlText {
     fn write_str(&mut self, part: &str) -> fmt::Result {
-        self.is_too_long = self.text.len() + part.len() > YAML_BYTES_MAX;
+        self.is_too_long = self.text.len() + part.len() > self.bytes_max;
         if self.is_too_long {
             return Err(fmt::Error);
         }
@@ -143,8 +137,19 @@ impl fmt::Write for YamlText {
     }
 }
 
-fn write_yaml(transfer: &Transfer) -> Result<String, Problem> {
-    let mut yaml = YamlText::default();
+/// Writes a file for each set. Returns their names and texts, which have at most `bytes_left` bytes together.
+fn write_files(transfer: Transfer, mut bytes_left: usize) -> Result<Vec<(String, String)>, Problem> {
+    let files = transfer.sets.into_iter().map(|set| {
+        let name = format!("{}/{}.yaml", set.app, set.env);
+        let text = write_yaml(&Transfer { sets: vec![set] }, bytes_left)?;
+        bytes_left -= text.len();
+        Ok((name, text))
+    });
+    files.collect()
+}
+
+fn write_yaml(transfer: &Transfer, bytes_max: usize) -> Result<String, Problem> {
+    let mut yaml = YamlText { text: String::new(), bytes_max, is_too_long: false };
     let written = serde_saphyr::to_fmt_writer(&mut yaml, transfer);
     if yaml.is_too_long {
         let detail = "the configuration has more than 64 MiB as YAML; export it as JSON";
@@ -202,16 +207,23 @@ mod tests {
                 serde_json::json!({"app": "shop", "env": "1", "values": values, "items": items, "schema": schema});
             let sets = serde_json::json!({"sets": [set]});
             let sent = transfer(&sets.to_string());
-            let yaml = write_yaml(&sent).unwrap();
+            let yaml = write_yaml(&sent, YAML_BYTES_MAX).unwrap();
             assert_eq!(json(&read_yaml("", yaml.as_bytes(), 1).unwrap()), json(&sent), "{yaml}");
         }
+    }
+
+    #[test]
+    fn the_files_of_an_archive_share_one_limit() {
+        let sets = || transfer(r#"{"sets": [{"app": "a", "env": "b"}, {"app": "a", "env": "c"}]}"#);
+        let bytes = write_files(sets(), YAML_BYTES_MAX).unwrap().iter().map(|(_, text)| text.len()).sum();
+        assert!(write_files(sets(), bytes).is_ok() && write_files(sets(), bytes - 1).is_err());
     }
 
     #[test]
     fn a_file_is_easy_to_read() {
         let sent =
             transfer(r#"{"sets": [{"app": "shop", "env": "prod", "values": {"motd": "a\nb\n", "pool.size": 50}}]}"#);
-        let yaml = write_yaml(&sent).unwrap();
+        let yaml = write_yaml(&sent, YAML_BYTES_MAX).unwrap();
         assert!(yaml.contains("motd: |\n") && yaml.contains("pool.size: 50\n") && !yaml.contains("\\n"), "{yaml}");
     }
 

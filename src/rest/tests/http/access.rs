@@ -1,5 +1,7 @@
 //! Access tokens of an external issuer: permissions, refusals and expiry.
 
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use http::Method;
 use serde_json::{Value, json};
 
@@ -133,5 +135,48 @@ async fn a_ticket_opens_a_stream_without_a_token() {
     let ticket = call(client, &token, Method::POST, "/v1/stream-tickets", &asked).await.expect(201);
     let url = ticket["url"].as_str().expect("a URL");
     client.call(Method::GET, url, &accept, "").await.problem(403, "permission-denied");
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn a_token_that_only_takes_part_unlocks_and_proclaims_with_the_services_of_etcd() {
+    let issuer = Issuer::of("pay");
+    let member = secured(issuer.believed()).await;
+    let [own, other] = ["a", "b"].map(|subject| issuer.token(subject, "locks:acquire elections:acquire"));
+    let post = async |token: &str, path: &str, document: Value| {
+        call(member.client, token, Method::POST, path, &document.to_string()).await
+    };
+    let held = post(&own, "/v3/lock/lock", json!({"name": STANDARD.encode("/pay/locks/l")})).await.expect(200);
+    post(&other, "/v3/lock/unlock", json!({"key": held["key"]})).await.expect(403);
+    post(&own, "/v3/lock/unlock", json!({"key": held["key"]})).await.expect(200);
+    assert_eq!(call(member.client, &own, Method::GET, "/v1/locks/l", "").await.expect(200)["state"], "free");
+
+    let name = json!({"name": STANDARD.encode("/pay/elections/e")});
+    let leader = post(&own, "/v3/election/campaign", name.clone()).await.expect(200)["leader"].clone();
+    let proclaim = json!({"leader": leader, "value": STANDARD.encode("new")});
+    post(&other, "/v3/election/proclaim", proclaim.clone()).await.expect(403);
+    post(&own, "/v3/election/proclaim", proclaim.clone()).await.expect(200);
+    assert_eq!(post(&own, "/v3/election/leader", name.clone()).await.expect(200)["kv"]["value"], proclaim["value"]);
+    post(&own, "/v3/election/resign", json!({"leader": leader})).await.expect(200);
+    post(&other, "/v3/election/campaign", name).await.expect(200);
+    assert_eq!(post(&own, "/v3/election/proclaim", proclaim).await.json()["message"], "election: not leader");
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn an_admin_of_a_prefix_of_keys_breaks_claims_there() {
+    let issuer = Issuer::of("-");
+    let member = secured(issuer.believed()).await;
+    let client = member.client;
+    let place = json!({"ns": "-", "prefix": "jobs"});
+    let [holder, admin] = ["locks:acquire", "locks:admin"].map(|scope| issuer.token_in(&place, scope, scope, 600));
+    let name = json!({"name": STANDARD.encode("jobs")}).to_string();
+    let held = call(client, &holder, Method::POST, "/v3/lock/lock", &name).await.expect(200);
+    let key = String::from_utf8(STANDARD.decode(held["key"].as_str().unwrap()).unwrap()).unwrap();
+    let claim = format!("/v1/ns/-/locks/jobs/claims/{}", key.strip_prefix("jobs/").unwrap());
+    let force = format!("{claim}?force=true");
+    call(client, &holder, Method::DELETE, &force, "").await.problem(403, "permission-denied");
+    call(client, &admin, Method::DELETE, &force, "").await.expect(204);
+    call(client, &admin, Method::GET, &claim, "").await.problem(404, "claim-not-found");
     member.stop().await;
 }

@@ -1,7 +1,7 @@
 //! Lock delay: a lock remains taken for a while after its holder's session has expired.
 
 use http::Method;
-use model::LeaseId;
+use model::{Identity, LeaseId};
 
 use crate::support::{Client, Events, KEEP, Member, joined};
 
@@ -15,7 +15,7 @@ async fn open(client: Client, document: &str) -> String {
 /// Lets a session expire, as if its client had died.
 fn let_end(member: &Member, session: &str) {
     let lease = LeaseId::new(i64::from_str_radix(session, 16).expect("an id"));
-    drop(member.handle().sessions().disconnect_grace(lease, 0));
+    drop(member.handle().sessions().disconnect_grace(Identity::default(), lease, 0));
 }
 
 /// The event stream of a session with claims.

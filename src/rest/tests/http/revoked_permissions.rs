@@ -1,10 +1,13 @@
 //! Clients that lose their permissions while they wait or follow a stream.
 
-use std::sync::atomic::Ordering;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use http::Method;
-use model::{AuthCommand, Identity, ROOT};
+use model::{AuthCommand, Grant, Identity, LeaseId, PutRequest, ROOT, Rejection, Right, RightSet};
+use node::{CampaignRequest, ClaimRequest, Claimable, SessionRequest};
+use recipes::sync::Nominate;
 use tokio::task::yield_now;
 use tokio::time::{Instant, timeout};
 
@@ -196,5 +199,97 @@ async fn waits_and_streams_outlive_changes_of_other_users() {
     timeout(PATIENCE, seen).await.expect("the event of the lock");
     svc.call(Method::PUT, "/v1/kv/%2Fdefault%2Fk", r#""v""#).await.expect(201);
     joined(waiting).await.expect(200);
+    member.stop().await;
+}
+
+fn guest_of(member: &Member) -> Identity {
+    Identity::of_user("guest".to_owned(), member.handle().auth().current().revision())
+}
+
+/// Attaches a key to a lease, as the cluster.
+async fn attach(member: &Member, key: &'static str, lease: LeaseId) {
+    let put = PutRequest { key: key.into(), lease, ..PutRequest::default() };
+    member.handle().put(Identity::cluster(), put).await.expect("the cluster may");
+}
+
+/// Grants the leases 1 and 2.
+async fn two_leases(member: &Member, owner: &Identity) -> [LeaseId; 2] {
+    let leases = [1, 2].map(LeaseId::new);
+    for lease in leases {
+        member.handle().leases().grant(owner.clone(), lease, 600).await.expect("a lease");
+    }
+    leases
+}
+
+#[tokio::test]
+async fn a_stream_neither_renews_nor_ends_a_session_that_its_client_has_lost() {
+    let (member, ..) = with_guest().await;
+    let (handle, guest) = (member.handle(), guest_of(&member));
+    let [lease, _] = two_leases(&member, &guest).await;
+    let grace = handle.sessions().disconnect_grace(guest, lease, 0);
+    assert!(grace.renew().await);
+    attach(&member, "/alice/locks/l/1", lease).await;
+    assert!(!grace.renew().await);
+    drop(grace);
+    // A proposal of the closed stream would be applied before the second of these.
+    for key in ["/alice/a", "/alice/b"] {
+        attach(&member, key, LeaseId::NONE).await;
+    }
+    assert!(handle.leases().info(lease).is_some());
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn a_deleted_user_takes_no_claim_of_a_foreign_session_with_it() {
+    let (member, ..) = with_guest().await;
+    let [first, second] = two_leases(&member, &Identity::cluster()).await;
+    for (key, lease) in [("/default/e/1", first), ("/default/e/2", second), ("/alice/locks/l/2", second)] {
+        attach(&member, key, lease).await;
+    }
+    let request = CampaignRequest {
+        prefix: "/default/e/".into(),
+        session: SessionRequest::Existing(second),
+        value: "".into(),
+        about: None,
+        wait: PATIENCE,
+        keep_place: false,
+    };
+    let (handle, guest) = (member.handle(), guest_of(&member));
+    let waiting = tokio::spawn(async move { handle.elections().campaign(guest, request).await.err() });
+    until_waiting(&member, 1).await;
+    dismiss(&member).await;
+    assert_eq!(joined(waiting).await, Some(Rejection::PermissionDenied.into()));
+    assert_eq!(member.handle().leases().keys(second), ["/alice/locks/l/2", "/default/e/2"]);
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn a_waiting_claim_outlives_an_expired_token_but_not_a_withdrawn_one() {
+    let member = secured(None).await;
+    let handle = member.handle();
+    let token = |expires_at_ms, is_withdrawn| {
+        let grant = Grant::new(vec![(RightSet::of(&[Right::Read, Right::TakePart]), "/pay/".into())]).unwrap();
+        let grant = grant.until(expires_at_ms, Arc::new(AtomicBool::new(is_withdrawn)));
+        Identity::of_subject("issuer#a".to_owned(), Arc::new(grant))
+    };
+    let valid = token(handle.wall_clock_ms() + 600_000, false);
+    let (lock, election) = ("/pay/locks/l/", "/pay/priority-elections/e/");
+    let leases = two_leases(&member, &valid).await;
+    for lease in leases {
+        let claim = ClaimRequest::mutex(lock.into(), SessionRequest::Existing(lease));
+        let claim = ClaimRequest { wait: Duration::ZERO, keep_place: true, ..claim };
+        handle.locks().claim(valid.clone(), claim).await.unwrap();
+        let session = recipes::Session::Existing(lease);
+        let nominate = Nominate { prefix: election.into(), session, value: "{}\n".into() };
+        handle.run(valid.clone(), nominate).await.unwrap();
+    }
+    for thing in [Claimable::Mutex { prefix: lock.into() }, Claimable::Ranked { prefix: election.into() }] {
+        for is_withdrawn in [false, true] {
+            let refused = handle.locks().wait(&token(1, is_withdrawn), &thing, leases[1], None, PATIENCE).await.err();
+            assert_eq!(refused, Some(Rejection::InvalidAuthToken.into()), "{thing:?}");
+            let left = handle.locks().claim_of(&valid, &thing, leases[1]).await.unwrap();
+            assert_eq!(left.is_none(), is_withdrawn, "{thing:?}");
+        }
+    }
     member.stop().await;
 }

@@ -2,10 +2,12 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use http::Method;
 use ring::signature::{ECDSA_P256_SHA256_FIXED, UnparsedPublicKey};
 use serde_json::{Value, json};
 
-use crate::support::{Client, EPOCH, KEEP, Member};
+use crate::support::{Client, EPOCH, Issuer, KEEP, Member, secured};
+use crate::tenants::User;
 
 /// The claims of a token, if a published key has signed it.
 async fn verified(client: Client, token: &Value) -> Value {
@@ -61,5 +63,29 @@ async fn every_grant_comes_with_a_token_that_can_be_checked_without_asking() {
     let leader = client.post("/v1/elections/shards/candidates", r#"{"ttl":"1m"}"#).await.expect(201);
     let claims = verified(client, &leader["token_jws"]).await;
     assert_eq!((&claims["lock"], &claims["token"]), (&"/default/elections/shards".into(), &leader["token"]));
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn the_token_of_a_set_is_no_token_of_a_lock_with_its_name() {
+    let member = Member::start().await;
+    let client = member.client;
+    let path = "/v1/ns/-/lock-sets/%2Fv%2Flocks%2Fjob/claims";
+    let set = client.post(path, r#"{"ttl":"1m","locks":["a","b"]}"#).await.expect(201);
+    let claims = verified(client, &set["token_jws"]).await;
+    assert_eq!((claims.get("lock"), &claims["locks"]), (None, &json!(["a", "b"])));
+    assert!(claims["lock_set"].as_str().unwrap().starts_with("/-/lock-sets/"), "{claims}");
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn the_owner_of_a_claim_gets_no_signed_token_without_the_rights_to_its_keys() {
+    let issuer = Issuer::of("pay");
+    let member = secured(issuer.believed()).await;
+    let [holder, reader] = ["locks:acquire", "locks:read"].map(|scope| User::with(&member, issuer.token("a", scope)));
+    let held = holder.call(Method::POST, "/v1/locks/l/claims", r#"{"ttl":"1m"}"#).await.expect(201);
+    let path = format!("/v1/locks/l/claims/{}", held["session"].as_str().unwrap());
+    assert!(holder.call(Method::GET, &path, "").await.expect(200)["token_jws"].is_string());
+    assert_eq!(reader.call(Method::GET, &path, "").await.expect(200).get("token_jws"), None);
     member.stop().await;
 }

@@ -416,10 +416,15 @@ impl Issuer {
     /// The `Authorization` header of the subject: a token that expires in `seconds`, for everything in the namespace
     /// that `scope` allows.
     pub(crate) fn token_for(&self, subject: &str, scope: &str, seconds: i64) -> String {
+        self.token_in(&json!({"ns": self.namespace}), subject, scope, seconds)
+    }
+
+    /// The same for one entry of `coord`.
+    pub(crate) fn token_in(&self, place: &Value, subject: &str, scope: &str, seconds: i64) -> String {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).expect("after 1970").as_secs();
         let claims = json!({
             "iss": ISSUER, "sub": subject, "aud": "quorate", "exp": now.saturating_add_signed(seconds), "scope": scope,
-            "coord": [{"ns": self.namespace}],
+            "coord": [place],
         });
         let head = Header { typ: Some("at+jwt".to_owned()), ..Header::new(Algorithm::ES256) };
         format!("Bearer {}", encode(&head, &claims, &self.key).expect("a token"))

@@ -17,6 +17,11 @@ impl User {
         Self { client: member.client, token: log_in(member, name).await }
     }
 
+    /// A client with this `Authorization` header.
+    pub(crate) const fn with(member: &Member, token: String) -> Self {
+        Self { client: member.client, token }
+    }
+
     pub(crate) async fn call(&self, method: Method, path: &str, document: &str) -> Answer {
         let headers = [("authorization", self.token.as_str()), ("content-type", "application/json")];
         let headers = if document.is_empty() { &headers[..1] } else { &headers[..] };

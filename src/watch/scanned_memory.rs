@@ -1,0 +1,111 @@
+//! Limit on the memory of events that were read from the history. Each scan makes a new copy of them, which stays until the streams have sent it.
+//!
+//! The streams of a reader share the limit. At the limit, their watchers wait for the next scan. So no stream ends, and no event is skipped.
+
+use std::collections::BTreeMap;
+use std::mem;
+use std::sync::{Arc, Weak};
+
+use parking_lot::Mutex;
+
+use crate::queue::StreamQueue;
+
+/// Size in bytes from which on a reader gets no further events from the history.
+const BYTES_MAX: usize = if cfg!(test) { 100_000 } else { 256 * 1024 * 1024 };
+
+/// The readers that hold scanned events, by name. Cheap to clone; all clones count together.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct ScannedMemory(Arc<Mutex<BTreeMap<Arc<str>, Held>>>);
+
+#[derive(Debug, Default)]
+struct Held {
+    bytes: usize,
+    /// Streams that wait until the reader is below its limit, by their place in memory.
+    waiting: BTreeMap<usize, Weak<StreamQueue>>,
+}
+
+/// The bytes of one scan for one reader. They count until all its messages are dropped.
+#[derive(Debug)]
+pub(crate) struct Charge {
+    memory: ScannedMemory,
+    reader: Arc<str>,
+    bytes: usize,
+}
+
+impl ScannedMemory {
+    /// Whether the reader of a stream is below its limit. If not, the stream will wake the hub when it is.
+    pub(crate) fn has_room_for(&self, queue: &Arc<StreamQueue>) -> bool {
+        let Some(reader) = queue.reader() else { return true };
+        let mut readers = self.0.lock();
+        let Some(held) = readers.get_mut(&reader).filter(|held| held.bytes >= BYTES_MAX) else { return true };
+        let is_new = held.waiting.insert(Arc::as_ptr(queue).addr(), Arc::downgrade(queue)).is_none();
+        if is_new && held.waiting.len().is_power_of_two() {
+            held.waiting.retain(|_, queue| queue.strong_count() > 0);
+        }
+        false
+    }
+
+    /// Counts any number of bytes for a reader, unless it is at its limit already.
+    pub(crate) fn charge(&self, reader: &Arc<str>, bytes: usize) -> Option<Arc<Charge>> {
+        let mut readers = self.0.lock();
+        let held = readers.entry(Arc::clone(reader)).or_default();
+        if held.bytes >= BYTES_MAX {
+            return None;
+        }
+        held.bytes += bytes;
+        Some(Arc::new(Charge { memory: self.clone(), reader: Arc::clone(reader), bytes }))
+    }
+}
+
+impl Drop for Charge {
+    fn drop(&mut self) {
+        let waiting = {
+            let mut readers = self.memory.0.lock();
+            let Some(held) = readers.get_mut(&self.reader) else { return };
+            held.bytes -= self.bytes;
+            if held.bytes >= BYTES_MAX {
+                return;
+            }
+            let waiting = mem::take(&mut held.waiting);
+            if held.bytes == 0 {
+                readers.remove(&self.reader);
+            }
+            waiting
+        };
+        waiting.values().filter_map(Weak::upgrade).for_each(|queue| queue.wake_hub());
+    }
+}
+
+/// Messages are equal if their events are.
+impl PartialEq for Charge {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
+}
+
+impl Eq for Charge {}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::WatchRequest;
+    use crate::testing::{Rig, TestStore, events, now, revision, single};
+
+    #[test]
+    fn a_reader_gets_no_more_history_until_it_has_read() {
+        let (store, large) = (Arc::<TestStore>::default(), "v".repeat(BYTES_MAX));
+        store.write(&[("a", Some(large.as_str()))]);
+        let mut rig = Rig::new(&store, 100);
+        let [unread, waiting, other] = ["slow", "slow", "other"].map(|reader| {
+            let stream = rig.handle.open_stream(8);
+            stream.set_reader(reader);
+            now(stream.create(WatchRequest::new(single("a")).starting_at(revision(2)))).unwrap();
+            rig.settle();
+            stream
+        });
+        assert_eq!(events(&rig.received(&waiting)).len(), 0);
+        assert_eq!(events(&rig.received(&other)).len(), 1);
+        drop(unread);
+        assert_eq!(events(&rig.received(&waiting)).len(), 1);
+    }
+}
