@@ -25,7 +25,7 @@ use node::Handle;
 use tonic::Status;
 
 use crate::auth::caller::Secured;
-use crate::gateway;
+use crate::gateway::refusal;
 
 /// Request headers for pages of other sites: etcd's list, and those of the REST API.
 const HEADERS: HeaderValue = HeaderValue::from_static(
@@ -103,7 +103,7 @@ pub(crate) async fn check(State(rules): State<Arc<(Access, Handle)>>, mut reques
         let is_open = !is_secured && !handle.auth().is_enabled();
         if let Some(reason) = access.refusal(&request, is_open) {
             if !is_below(request.uri().path(), "/v1") {
-                return gateway::refusal(&Status::permission_denied(reason));
+                return refusal(&Status::permission_denied(reason));
             }
             request.extensions_mut().insert(RefusedPage(reason));
         }

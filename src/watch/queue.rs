@@ -16,6 +16,7 @@ use tokio::sync::Notify;
 use crate::hub_waker::HubWaker;
 use crate::message::WatchMessage;
 use crate::request::Request;
+use crate::scanned_memory::ScanningStream;
 use crate::slab::Key;
 use crate::watcher::Stream;
 
@@ -161,12 +162,18 @@ impl StreamQueue {
     }
 }
 
-/// Methods for the hub.
-impl StreamQueue {
-    pub(crate) fn reader(&self) -> Option<Arc<str>> {
+impl ScanningStream for StreamQueue {
+    fn reader(&self) -> Option<Arc<str>> {
         self.state.lock().reader.clone()
     }
 
+    fn resume(self: Arc<Self>) {
+        self.wake_hub();
+    }
+}
+
+/// Methods for the hub.
+impl StreamQueue {
     /// Notes that the hub took the stream from its list. From now on, the stream may wake the hub again.
     pub(crate) fn mark_unlisted(&self) {
         self.state.lock().is_listed = false;

@@ -3,15 +3,23 @@
 //! The streams of a reader share the limit. At the limit, their watchers wait for the next scan. So no stream ends, and no event is skipped.
 
 use std::collections::BTreeMap;
+use std::fmt::Debug;
 use std::mem;
 use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
 
-use crate::queue::StreamQueue;
-
 /// Size in bytes from which on a reader gets no further events from the history.
 const BYTES_MAX: usize = if cfg!(test) { 100_000 } else { 256 * 1024 * 1024 };
+
+/// A stream that gets events from the history.
+pub(crate) trait ScanningStream: Debug + Send + Sync {
+    /// The name of its reader; `None` if it has no limit.
+    fn reader(&self) -> Option<Arc<str>>;
+
+    /// Lets the hub continue its scans.
+    fn resume(self: Arc<Self>);
+}
 
 /// The readers that hold scanned events, by name. Cheap to clone; all clones count together.
 #[derive(Clone, Debug, Default)]
@@ -21,7 +29,7 @@ pub(crate) struct ScannedMemory(Arc<Mutex<BTreeMap<Arc<str>, Held>>>);
 struct Held {
     bytes: usize,
     /// Streams that wait until the reader is below its limit, by their place in memory.
-    waiting: BTreeMap<usize, Weak<StreamQueue>>,
+    waiting: BTreeMap<usize, Weak<dyn ScanningStream>>,
 }
 
 /// The bytes of one scan for one reader. They count until all its messages are dropped.
@@ -34,11 +42,12 @@ pub(crate) struct Charge {
 
 impl ScannedMemory {
     /// Whether the reader of a stream is below its limit. If not, the stream will wake the hub when it is.
-    pub(crate) fn has_room_for(&self, queue: &Arc<StreamQueue>) -> bool {
+    pub(crate) fn has_room_for(&self, queue: &Arc<impl ScanningStream + 'static>) -> bool {
         let Some(reader) = queue.reader() else { return true };
         let mut readers = self.0.lock();
         let Some(held) = readers.get_mut(&reader).filter(|held| held.bytes >= BYTES_MAX) else { return true };
-        let is_new = held.waiting.insert(Arc::as_ptr(queue).addr(), Arc::downgrade(queue)).is_none();
+        let waiting = Arc::downgrade(queue);
+        let is_new = held.waiting.insert(Arc::as_ptr(queue).addr(), waiting).is_none();
         if is_new && held.waiting.len().is_power_of_two() {
             held.waiting.retain(|_, queue| queue.strong_count() > 0);
         }
@@ -72,7 +81,7 @@ impl Drop for Charge {
             }
             waiting
         };
-        waiting.values().filter_map(Weak::upgrade).for_each(|queue| queue.wake_hub());
+        waiting.values().filter_map(Weak::upgrade).for_each(ScanningStream::resume);
     }
 }
 
