@@ -12,7 +12,7 @@ use model::LeaseId;
 use serde::{Deserialize, Serialize};
 
 use crate::claim_record::{CLAIM_BOUND, ENDED};
-use crate::{RecordBound, contender_key};
+use crate::{RecordBound, ResourceKind, contender_key};
 
 /// Common prefix of the keys of session records, before the session's id.
 pub const SESSION_RECORDS: &str = "/_sessions/";
@@ -39,11 +39,14 @@ struct Record {
 }
 
 impl LockDelay {
-    /// Parses the record of a session. Other clients may write anything there; unusable values count as none.
+    /// Parses the record of a session with this key. Other clients may write anything there. So unusable values count as
+    /// none, and so do the locks of another namespace.
     #[must_use]
-    pub fn read(record: &[u8]) -> Option<Self> {
+    pub fn read(key: &[u8], record: &[u8]) -> Option<Self> {
         let delay = SESSION_BOUND.read::<Record>(record)?.lock_delay?;
-        let is_meant = (1..=LOCK_DELAY_SECONDS_MAX).contains(&delay.seconds) && !delay.locks.is_empty();
+        let namespace = delay.locks.strip_suffix('/')?.strip_suffix(ResourceKind::Locks.folder())?.strip_suffix('/')?;
+        let is_own = key.strip_prefix(namespace.as_bytes())?.starts_with(SESSION_RECORDS.as_bytes());
+        let is_meant = (1..=LOCK_DELAY_SECONDS_MAX).contains(&delay.seconds) && is_own;
         is_meant.then_some(delay)
     }
 
@@ -91,19 +94,23 @@ mod tests {
 
     #[test]
     fn only_valid_records_have_a_delay() {
-        let read = |delay: &str| LockDelay::read(format!(r#"{{"name":"a","lock_delay":{delay}}}"#).as_bytes());
+        let read = |delay: &str| {
+            LockDelay::read(b"/a/_sessions/1f", format!(r#"{{"name":"a","lock_delay":{delay}}}"#).as_bytes())
+        };
         let delay = LockDelay { seconds: 60, locks: "/a/locks/".into() };
         assert_eq!(read(&serde_json::to_string(&delay).unwrap()), Some(delay));
         for other in [
             "null",
             "7",
-            r#"{"seconds":0,"locks":"/a/"}"#,
-            r#"{"seconds":61,"locks":"/a/"}"#,
+            r#"{"seconds":0,"locks":"/a/locks/"}"#,
+            r#"{"seconds":61,"locks":"/a/locks/"}"#,
+            r#"{"seconds":1,"locks":"/v/locks/"}"#,
+            r#"{"seconds":1,"locks":"/a/elections/"}"#,
             r#"{"seconds":1,"locks":""}"#,
         ] {
             assert_eq!(read(other), None, "{other}");
         }
-        assert_eq!(LockDelay::read(b""), None);
+        assert_eq!(LockDelay::read(b"/a/_sessions/1f", b""), None);
     }
 
     #[test]

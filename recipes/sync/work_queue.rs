@@ -29,6 +29,9 @@ use crate::{Ledger, OpenSession, Session};
 /// Maximum number of dead letters that one command moves; the next command continues.
 const DEAD_AT_ONCE: usize = 16;
 
+/// Size in bytes of the dead letters after which a command moves no further one; the next command continues.
+const DEAD_BYTES_AT_ONCE: usize = 1024 * 1024;
+
 /// Value of a hold that is a delay.
 const DELAY: &[u8] = b"delay";
 
@@ -208,13 +211,19 @@ impl Take {
         let mut dead = Vec::new();
         let mut taken = None;
         let open_messages = self.open_messages(ledger)?;
-        let may_be_more = open_messages.len() > DEAD_AT_ONCE;
+        let mut may_be_more = open_messages.len() > DEAD_AT_ONCE;
+        let mut dead_bytes = 0;
         for key in open_messages {
+            if dead_bytes >= DEAD_BYTES_AT_ONCE {
+                may_be_more = true;
+                break;
+            }
             let Some(message) = ledger.get(&key)? else { continue };
             if times_taken(&message) < attempts_max {
                 taken = Some(message);
                 break;
             }
+            dead_bytes += message.value.len();
             dead.push(message);
         }
         let id_of = |message: &KeyValue| message.key.slice(self.messages.len()..);

@@ -10,7 +10,7 @@ use std::sync::{Arc, Weak};
 use std::task::Poll;
 use std::time::Duration;
 
-use axum::body::Body;
+use axum::body::{Body, HttpBody};
 use axum::response::Response;
 use futures::StreamExt;
 use parking_lot::Mutex;
@@ -22,6 +22,12 @@ const SLICE: Duration = Duration::from_millis(20);
 
 /// Ratio of the work to the pause after it. No pause is longer than a slice.
 const WORK_PER_PAUSE: u32 = 8;
+
+/// Size in bytes from which the sending of an answer counts as work.
+const COSTLY_BYTES: u64 = 16 * 1024;
+
+/// Work for each KiB that a connection sends. The system may have to provide new memory for it.
+const SENT_KIB_WORK: Duration = Duration::from_micros(4);
 
 /// The pace of each user that has streams or waiting reads, over all APIs. Cheap to clone; all clones share the paces.
 #[derive(Clone, Debug, Default)]
@@ -56,8 +62,18 @@ impl Paces {
 
 impl Pace {
     /// Runs a request that waits. Such requests of a user work one at a time, because each can move its work to another thread.
-    pub async fn run<T>(&self, request: impl Future<Output = T>) -> T {
-        self.drive(request, true).await
+    pub async fn run(&self, request: impl Future<Output = Response>) -> Response {
+        let response = self.drive(request, true).await;
+        self.announce_sending(response.body().size_hint().lower()).await;
+        response
+    }
+
+    /// Counts the work for bytes that a connection is about to send.
+    async fn announce_sending(&self, bytes: u64) {
+        if bytes >= COSTLY_BYTES {
+            // On the heap, because each stream has this future.
+            Box::pin(self.announce(SENT_KIB_WORK * u32::try_from(bytes / 1024).unwrap_or(u32::MAX))).await;
+        }
     }
 
     /// Runs the encoding of a large message. Those of a user run one at a time. All their time counts as work, because they wait for other
@@ -108,6 +124,7 @@ impl Pace {
                 (self, body.into_data_stream()),
                 |(pace, mut frames)| async move {
                     let frame = pace.drive(frames.next(), false).await?;
+                    pace.announce_sending(frame.as_ref().map_or(0, |bytes| bytes.len() as u64)).await;
                     Some((frame, (pace, frames)))
                 },
             ))
@@ -149,11 +166,11 @@ mod tests {
         let (paces, begun) = (Paces::default(), Instant::now());
         let busy = paces.of("busy");
         busy.count(begun, begun + SLICE / 2);
-        assert_eq!(paces.of("busy").run(async { 7 }).now_or_never(), Some(7));
+        assert_eq!(paces.of("busy").drive(async { 7 }, true).now_or_never(), Some(7));
         busy.count(begun, begun + SLICE);
-        assert_eq!(paces.of("busy").run(async { 7 }).now_or_never(), None);
-        assert_eq!(paces.of("other").run(async { 7 }).now_or_never(), Some(7));
-        futures::future::join_all((0..1000).map(|_| busy.run(async {}))).await;
+        assert_eq!(paces.of("busy").drive(async { 7 }, true).now_or_never(), None);
+        assert_eq!(paces.of("other").drive(async { 7 }, true).now_or_never(), Some(7));
+        futures::future::join_all((0..1000).map(|_| busy.drive(async {}, true))).await;
         assert!(begun.elapsed() >= SLICE / WORK_PER_PAUSE && begun.elapsed() < SLICE, "one pause for all");
     }
 
@@ -165,12 +182,22 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
+    async fn large_answers_count_as_work_although_they_are_ready() {
+        for (bytes, has_pauses) in [(100, false), (1 << 20, true)] {
+            let (pace, begun) = (Paces::default().of("busy"), Instant::now());
+            let answer = || async move { Response::new(Body::from(vec![0; bytes])) };
+            futures::future::join_all((0..20).map(|_| pace.run(answer()))).await;
+            assert_eq!(begun.elapsed() > Duration::ZERO, has_pauses);
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
     async fn work_with_long_gaps_needs_no_pause() {
         let (pace, begun) = (Paces::default().of("light"), Instant::now());
         for at in (0..100).map(|number| begun + 2 * SLICE * number) {
             pace.count(at, at + SLICE / 2);
         }
         assert_eq!(pace.pause_due(), None);
-        pace.run(sleep(SLICE)).await;
+        pace.drive(sleep(SLICE), true).await;
     }
 }

@@ -15,6 +15,9 @@ pub struct DataSize {
 }
 
 impl DataSize {
+    /// Maximum [weight](Self::weight) of a small lease. Many of them can end together without a noticeable delay for other clients.
+    pub const SMALL_LEASE_WEIGHT_MAX: i64 = 64;
+
     /// Maximum [`Self::kib`] of one write, and of one lease, for users other than root. Members write such data up to three times.
     pub const USER_KIB_MAX: i64 = if cfg!(test) { 500 } else { 100_000 };
 

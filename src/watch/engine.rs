@@ -38,7 +38,10 @@ const VISITS_PER_TURN: usize = 64;
 const MISSED_MAX: i64 = 64 * 1024;
 
 /// Maximum number of times that the hub looks at a watcher to deliver a change at once. Beyond it, the watchers read the change later, in turns.
-const LOOKS_MAX: usize = if cfg!(test) { 16 } else { 1 << 20 };
+const LOOKS_MAX: usize = if cfg!(test) { 16 } else { 1 << 18 };
+
+/// Number of bytes of a key whose comparison with a range costs as much as a look.
+const BYTES_PER_LOOK: usize = 128;
 
 /// Maximum number of recent events that one turn checks for watchers that are behind. This takes well below a millisecond.
 const CHECKS_PER_TURN: usize = 16 * 1024;
@@ -110,7 +113,7 @@ impl Engine {
                 return;
             }
             self.index.visit(&event.kv.key, |key| {
-                looks += 1;
+                looks += 1 + event.kv.key.len() / BYTES_PER_LOOK;
                 if self.watchers.get(key).is_some_and(|watcher| watcher.receives(event.kind, change.revision)) {
                     matches.push((key, place));
                 }

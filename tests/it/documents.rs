@@ -228,6 +228,11 @@ const BOUNDS: &[(&str, &str, &[&str])] = &[
         &["VALUE_BYTES: usize = 64;", "OBJECT_BYTES: usize = 576;"],
     ),
     (
+        "a run of a schedule, or the end of a rollout's wait, with authentication",
+        "src/node/coordination/timer_clock.rs",
+        &["RETRY_AFTER_MAX: Duration = Duration::from_secs(600);"],
+    ),
+    (
         "parsed JSON of an export of configurations | 256 MiB",
         "src/rest/config/transfer/mod.rs",
         &["EXPORT_MEMORY_MAX: usize = 256 * 1024 * 1024;"],

@@ -164,6 +164,24 @@ fn many_dead_letters_are_found_a_few_at_a_time() {
 }
 
 #[test]
+fn large_dead_letters_are_moved_one_at_a_time() {
+    let mut ledger = with_leases(1);
+    let large = Bytes::from(vec![b'x'; 1024 * 1024]);
+    for _ in 0..2 {
+        let message = send(&mut ledger, "dead", None);
+        ledger.put_all([(message, large.clone(), LeaseId::NONE)]);
+    }
+    send(&mut ledger, "good", None);
+    ledger.put_all([(ATTEMPTS.into(), "1".into(), LeaseId::NONE)]);
+    for moved in 1..=2 {
+        assert_eq!(take(&mut ledger, existing(1)), TakeOutcome::Empty { try_again: true });
+        assert_eq!(names(&ledger, DEAD).len(), moved);
+    }
+    let (good, _) = taken(take(&mut ledger, existing(1)));
+    assert_eq!(good.0.value, "good");
+}
+
+#[test]
 fn a_message_of_etcds_own_recipe_is_taken_too_unless_its_name_is_too_long() {
     let mut ledger = with_leases(1);
     let long: Bytes = [MESSAGES.as_bytes(), &vec![b'x'; model::KEY_BYTES_MAX - MESSAGES.len()]].concat().into();

@@ -55,8 +55,7 @@ impl Conversation for KeepAlives {
         let lease = LeaseId::new(id);
         // A stream can outlive tokens and permissions, so they are checked for each renewal.
         let caller = self.context.caller(Method::LeaseKeepAlive, &self.metadata, &self.extensions).await?;
-        self.context.handle().auth().permit_renewal(&caller, lease).map_err(status)?;
-        let ttl = self.context.handle().leases().keep_alive(lease).await.map_err(status)?;
+        let ttl = self.context.handle().leases().keep_alive_for(&caller, lease).await.map_err(status)?;
         Ok(Some(pb::LeaseKeepAliveResponse { header, id, ttl: ttl.unwrap_or(0) }))
     }
 }

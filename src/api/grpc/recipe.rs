@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use model::{Identity, LeaseId, Rejection, Right};
+use model::{Grant, Identity, LeaseId, Rejection, Right};
 use node::Error;
 use tonic::{Code, Status};
 
@@ -21,9 +21,10 @@ pub(crate) fn prefix_of(name: &[u8]) -> Bytes {
     [name, b"/"].concat().into()
 }
 
-/// Whether the caller has an access token that cannot write this key. Only a recipe can change its claim then.
+/// Whether the caller has an access token that may take part with this key, but cannot write it. Only a recipe can change its claim then.
 pub(crate) fn needs_recipe(caller: &Identity, key: &[u8]) -> bool {
-    caller.grant.as_ref().is_some_and(|grant| grant.rights().may_with_key(Right::Write, key).is_err())
+    let rights = caller.grant.as_deref().map(Grant::rights);
+    rights.is_some_and(|rights| rights.may_take_part(key).is_ok() && rights.may_with_key(Right::Write, key).is_err())
 }
 
 /// The lease of a claim: the caller's, or a new one.

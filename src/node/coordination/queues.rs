@@ -10,11 +10,12 @@ use model::{EventKind, Identity, KeyRange, KeyValue, Rejection, Revision, Right,
 use recipes::sync::{Settle, Take, TakeOutcome, Verdict};
 use state::DataSize;
 use tokio::sync::oneshot;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 use watch::{WatchEvents, WatchMessage, WatchRequest};
 
 use crate::coordination::client_wait::wait_for_clients;
 use crate::error::{Error, Unavailable};
+use crate::long_requests::wait_for_store;
 use crate::sub_handles::Queues;
 
 /// Maximum number of messages from the hub that wait for the watching consumer. Beyond it, the stream continues from history.
@@ -29,6 +30,9 @@ const MESSAGES_KIB_MAX: i64 = 128 * 1024;
 /// Maximum amount of messages and holds in a queue from which consumers take. A queue for dead letters can have more messages than clients
 /// send. The first consumer of a queue waits until the members have read all of them, and so do all writes.
 const FOLLOWED_MAX: DataSize = DataSize { keys: 500_000, kib: 256 * 1024 };
+
+/// Longest wait for the store between two commands that move dead letters.
+const STORE_WAIT_MAX: Duration = Duration::from_secs(1);
 
 impl Queues<'_> {
     /// Whether the queue with this prefix of messages has about [`MESSAGES_MAX`] messages or 128 MiB.
@@ -94,7 +98,10 @@ impl Queues<'_> {
                 }
             });
             match answered.await.map_err(|_stopped| Unavailable::Stopped)?? {
-                (_, TakeOutcome::Empty { try_again: true }) => {}
+                (_, TakeOutcome::Empty { try_again: true }) => {
+                    // Otherwise large dead letters fill the memtables, and all writes wait for the disk.
+                    let _late = timeout(STORE_WAIT_MAX, wait_for_store(&self.handle.context().reader)).await;
+                }
                 taken => return Ok(taken),
             }
         }

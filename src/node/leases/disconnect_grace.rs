@@ -4,7 +4,7 @@
 //! unless another stream of the session is open on this member. The shorter life is in the log: members with other streams of the session read it
 //! there, and renew the session once. A stream does neither after its client has lost the right to renew the session.
 
-use model::{Command, Identity, LeaseCheckpoint, LeaseId};
+use model::{Command, Identity, LeaseCheckpoint, LeaseId, Rejection};
 
 use crate::error::Error;
 use crate::handle::Handle;
@@ -30,7 +30,13 @@ impl Sessions<'_> {
     }
 
     /// Shortens the remaining life of a session to `seconds`, until its next renewal. Never extends it.
-    async fn end_in(self, lease: LeaseId, seconds: i64) -> Result<(), Error> {
+    async fn end_in(self, identity: &Identity, lease: LeaseId, seconds: i64) -> Result<(), Error> {
+        if self.handle.auth().is_enabled() {
+            // This member may be behind. Meanwhile the client may have lost its rights, or the id may name another session.
+            self.handle.confirm_reads().await?;
+            self.handle.leases().known_ttl(lease).ok_or(Rejection::LeaseNotFound)?;
+            self.handle.auth().permit_renewal(identity, lease)?;
+        }
         let command = if seconds > 0 {
             Command::LeaseCheckpoint(vec![LeaseCheckpoint { id: lease, remaining: seconds }])
         } else {
@@ -75,10 +81,10 @@ impl Drop for DisconnectGrace {
         if self.is_waived || !is_last || !self.is_permitted() {
             return;
         }
-        let (handle, lease, seconds) = (self.handle.clone(), self.lease, self.seconds);
+        let (handle, identity, lease, seconds) = (self.handle.clone(), self.identity.clone(), self.lease, self.seconds);
         tokio::spawn(async move {
             // If this fails the session ends with its TTL.
-            if let Err(error) = handle.sessions().end_in(lease, seconds).await {
+            if let Err(error) = handle.sessions().end_in(&identity, lease, seconds).await {
                 tracing::debug!(%error, lease = lease.get(), "could not shorten a session whose stream closed");
             }
         });

@@ -20,6 +20,7 @@ use std::time::Duration;
 use consensus::{Leadership, LeaseAuthority, LeaseLife, NotLeading};
 use futures::future::BoxFuture;
 use model::{AppliedBatch, Command, LeaseChange, LeaseId, LogIndex, Rejection, Term};
+use state::DataSize;
 use tokio::sync::{mpsc, oneshot, watch as latest};
 use tokio::time::{Instant, sleep_until};
 
@@ -323,10 +324,13 @@ impl Keeper {
             let proposer = Arc::clone(&self.context.proposer);
             let expire = Command::LeaseExpire { id, stay: proposer.ids().lease() };
             let revoke = async move { proposer.propose_as_leader(term, expire).await.map(drop) };
-            if self.context.reader.size_on_lease(id).weight() < LONG {
-                self.revocations.add_short(id, revoke);
-            } else {
+            let weight = self.context.reader.size_on_lease(id).weight();
+            if weight >= LONG {
                 self.revocations.add_long(id, revoke, wait_for_flush(self.context.reader.clone()));
+            } else if weight > DataSize::SMALL_LEASE_WEIGHT_MAX {
+                self.revocations.add_medium(id, weight, revoke);
+            } else {
+                self.revocations.add_short(id, revoke);
             }
         }
     }

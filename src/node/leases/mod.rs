@@ -102,6 +102,24 @@ impl Leases<'_> {
         self.ask_authority(|keeper| async move { keeper.keep_alive(id).await }, there).await
     }
 
+    /// Renews a lease for a client that has the right to do so. Returns its TTL in seconds, or `None` if the lease does not exist.
+    ///
+    /// # Errors
+    ///
+    /// As [`AccessControl::permit_renewal`](crate::AccessControl::permit_renewal); see [`Error`].
+    pub async fn keep_alive_for(self, identity: &Identity, id: LeaseId) -> Result<Option<i64>, Error> {
+        // The leader may know a lease that this member lacks, and does not check rights.
+        let is_unchecked = self.handle.auth().is_enabled() && self.known_ttl(id).is_none();
+        if is_unchecked {
+            Box::pin(self.handle.confirm_reads()).await?;
+        }
+        self.handle.auth().permit_renewal(identity, id)?;
+        if is_unchecked && self.known_ttl(id).is_none() {
+            return Ok(None);
+        }
+        Ok(self.keep_alive(id).await?)
+    }
+
     /// Changes the TTL of a lease, and renews it. The TTL, in seconds, is raised to the minimum that outlives an election.
     ///
     /// # Errors

@@ -11,7 +11,7 @@ use model::{
 use recipes::sync::election_led;
 use recipes::{Guard, Ledger};
 
-use crate::apply::long_work::{KEYS_OF_A_MILLISECOND, work_if_long};
+use crate::apply::long_work::work_if_long;
 use crate::apply::machine::Group;
 use crate::apply::outcome::Outcome;
 use crate::apply::queues::Queues;
@@ -24,7 +24,7 @@ use crate::facts::{cluster_note, downgrade};
 use crate::layers::ReadView;
 use crate::read::key_counts;
 use crate::read::scan::Merge;
-use crate::{Fault, Machine, ReadError, Tenant};
+use crate::{DataSize, Fault, Machine, ReadError, Tenant};
 
 /// Maximum TTL of a lease in seconds (etcd's figure). The edge checks it too; this check covers every entry.
 const LEASE_TTL_MAX: i64 = 9_000_000_000;
@@ -48,7 +48,7 @@ impl Machine {
             Command::LeaseRevoke { id } | Command::LeaseExpire { id, .. } => {
                 let leases = self.shared.leases.read();
                 // The end of a leadership reads all candidates.
-                leases.size(*id).weight() > KEYS_OF_A_MILLISECOND as i64
+                leases.size(*id).weight() > DataSize::SMALL_LEASE_WEIGHT_MAX
                     || leases.keys(*id).is_some_and(|keys| keys.iter().any(|key| election_led(key).is_some()))
             }
             Command::Guarded { command, .. } => self.may_take_long(command),

@@ -22,6 +22,9 @@ use crate::{DataSize, Fault, ReadError};
 /// Maximum number of locks of a session that stay taken for its lock delay. Further ones are free at once.
 const DELAYED_LOCKS_MAX: usize = 10_000;
 
+/// Maximum size in bytes of the keys of the claims that are examined for the lock delay. Further locks are free at once.
+const DELAYED_KEY_BYTES_MAX: usize = 2 * 1024 * 1024;
+
 /// Maximum number of keys that are examined as the record of a session. Clients can attach others with similar names.
 const SESSION_RECORDS_MAX: usize = 16;
 
@@ -33,6 +36,9 @@ const ENDED_KEYS_MAX: i64 = if cfg!(test) { 100 } else { 80_000 };
 
 /// [Weight](DataSize::weight) of the search for a line. The end of a session examines at most 2,000 lines.
 const SEARCH_WEIGHT: i64 = LINE_WEIGHT_MAX / 2000;
+
+/// Length in bytes of the prefix of a line that counts as one more search.
+const SEARCH_BYTES: usize = 256;
 
 /// Deletes the keys of a lease.
 pub(crate) fn delete(batch: &mut WriteBatch<'_>, keys: &BTreeSet<Bytes>) -> Result<(), ReadError> {
@@ -159,7 +165,7 @@ pub(crate) fn expire(
 fn lock_delay(batch: &WriteBatch<'_>, lease: LeaseId, keys: &BTreeSet<Bytes>) -> Result<Option<LockDelay>, Fault> {
     let records = keys.iter().filter(|key| recipes::is_session_record(key, lease));
     for key in records.take(SESSION_RECORDS_MAX) {
-        if let Some(delay) = batch.get(key)?.and_then(|record| LockDelay::read(&record.value)) {
+        if let Some(delay) = batch.get(key)?.and_then(|record| LockDelay::read(key, &record.value)) {
             return Ok(Some(delay));
         }
     }
@@ -177,6 +183,11 @@ fn held(
 ) -> Result<BTreeSet<Bytes>, Fault> {
     let mut held = BTreeSet::new();
     let claims = keys.iter().filter_map(|KeyValue { key, .. }| Some((key, delay.line_of(key, lease)?)));
+    let mut key_bytes = 0;
+    let claims = claims.take_while(|(key, _)| {
+        key_bytes += key.len();
+        key_bytes <= DELAYED_KEY_BYTES_MAX
+    });
     let mut weight_left = LINE_WEIGHT_MAX;
     for (key, line) in claims.take(DELAYED_LOCKS_MAX) {
         let (is_held, weight) = match (weight_left > 0).then(|| queues.get(batch, &line, weight_left)) {
@@ -184,7 +195,7 @@ fn held(
             Some(Err(ReadError::Rejected(_))) | None => (true, weight_left.max(0)),
             Some(Err(ReadError::Fault(fault))) => return Err(fault),
         };
-        weight_left -= weight + SEARCH_WEIGHT;
+        weight_left -= weight + SEARCH_WEIGHT.saturating_mul(1 + (line.len() / SEARCH_BYTES) as i64);
         if is_held {
             held.insert(key.clone());
         }

@@ -4,7 +4,7 @@
 pub type LongWork = fn(&mut dyn FnMut());
 
 /// Number of keys that are read or deleted in about a millisecond. Work on more keys is long.
-pub(super) const KEYS_OF_A_MILLISECOND: usize = 1000;
+const KEYS_OF_A_MILLISECOND: usize = 1000;
 
 /// Does work, and uses `long_work` if it is long.
 pub(super) fn work_if_long<T>(is_long: bool, long_work: LongWork, work: impl FnOnce() -> T) -> T {

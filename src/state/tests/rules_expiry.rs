@@ -1,13 +1,15 @@
 //! The rules for expired leases: which keys are deleted, and which locks stay taken for their lock delay.
 
+use std::sync::atomic::{AtomicUsize, Ordering};
+
 use bytes::Bytes;
 use model::{Command, EventKind, KeyValue, LeaseChange, LeaseId, Rejection};
 use recipes::sync::{Candidate, Nominate};
 use recipes::{Claim, ClaimOutcome, ClaimStatus, Enqueue, OpenSession, Place, Session, SessionRecord};
 
 use super::rig::{Rig, delete, grant, lock, put, put_leased, revoke};
-use crate::Outcome;
 use crate::apply::queues::LINE_WEIGHT_MAX;
+use crate::{DataSize, Outcome};
 
 const DELAYED: &str = r#"{"lock_delay":{"seconds":15,"locks":"/a/locks/"}}"#;
 
@@ -218,4 +220,33 @@ fn claims_in_lines_that_are_too_long_to_read_stay_for_the_lock_delay() {
     rig.ok(expire(2, 99));
     assert_eq!(key(&rig, "/a/locks/x/2"), None, "it waited");
     assert_eq!(key(&rig, "/a/locks/y/2").unwrap().lease, id(99));
+}
+
+#[test]
+fn the_keys_of_the_locks_that_stay_have_a_limited_size() {
+    let mut rig = Rig::in_memory();
+    // Each has 4 KiB.
+    let long = |number: usize| format!("/a/locks/{number:04085}/1");
+    rig.apply([open(1, DELAYED)]);
+    rig.apply((0..=512).map(|number| put_leased(&long(number), 1)));
+    assert!(key(&rig, &long(512)).is_some());
+    rig.ok(expire(1, 99));
+    assert_eq!(key(&rig, &long(511)).unwrap().lease, id(99));
+    assert!(key(&rig, &long(512)).is_none());
+}
+
+#[test]
+fn the_end_of_a_lease_that_is_not_small_is_long_work() {
+    static RUNS: AtomicUsize = AtomicUsize::new(0);
+    let mut rig = Rig::in_memory();
+    rig.machine().run_long_work_by(|work| {
+        RUNS.fetch_add(1, Ordering::Relaxed);
+        work();
+    });
+    for (keys, runs) in [(DataSize::SMALL_LEASE_WEIGHT_MAX, 0), (DataSize::SMALL_LEASE_WEIGHT_MAX + 1, 1)] {
+        rig.ok(grant(1));
+        rig.apply((0..keys).map(|number| put_leased(&number.to_string(), 1)));
+        rig.ok(expire(1, 99));
+        assert_eq!(RUNS.load(Ordering::Relaxed), runs);
+    }
 }

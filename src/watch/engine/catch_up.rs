@@ -12,8 +12,7 @@ use model::Revision;
 use super::Engine;
 use crate::message::{Selection, Selections, WatchEvents, WatchMessage};
 use crate::scan::{Finding, MissedChanges, Scan, ScanTarget, Scanned};
-use crate::scanned_memory::Charge;
-use crate::scanned_memory::ScanningStream;
+use crate::scanned_memory::{Charge, ScanningStream};
 use crate::slab::Key;
 use crate::watcher::{Position, Stream, Watcher};
 

@@ -468,3 +468,16 @@ fn dropping_a_stream_forgets_all_of_it() {
     let counters = rig.handle.counters();
     assert_eq!((counters.streams.get(), counters.watchers.get(), counters.behind.get()), (0, 0, 0));
 }
+
+#[test]
+fn a_change_of_long_keys_is_delivered_in_turns() {
+    for (length, behind) in [(1, 0), (4000, 1)] {
+        let mut rig = Rig::new(&TestStore::with_read_max(0), 100);
+        let (stream, _) = rig.watch(all());
+        let keys = ["a", "b"].map(|letter| letter.repeat(length));
+        rig.write(&[(&keys[0], Some("1")), (&keys[1], Some("1"))]);
+        rig.take_batch();
+        assert_eq!(rig.handle.counters().behind.get(), behind);
+        assert_eq!(events(&rig.received(&stream)).len(), 2);
+    }
+}
