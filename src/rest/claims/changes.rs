@@ -5,7 +5,7 @@ use std::iter::once;
 use axum::http::header::ETAG;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
-use model::{KeyRange, Right};
+use model::{KeyRange, Rejection, Right};
 use node::Claim;
 use recipes::names::SessionId;
 use recipes::{
@@ -114,7 +114,7 @@ async fn find(rest: &Rest, caller: &Caller, resource: &Resource, session: Sessio
     found.map_err(Problem::of_claims)?.ok_or_else(|| not_found(resource, session))
 }
 
-/// Breaks a claim, and notifies its session if the caller may write the notice. The session's other claims stay.
+/// Breaks a claim, and notifies its session if the notice can be attached to it. The session's other claims stay.
 pub(crate) async fn force(
     rest: Rest,
     caller: Caller,
@@ -137,12 +137,16 @@ pub(crate) async fn force(
     }
     let notice = notice(NoticeKind::Broken, &caller, &resource, &claim, reason);
     let stored = notice.stored(&resource.namespace, session);
-    let may_write = |key| rest.handle.auth().permit_some(&caller, Right::Write, &KeyRange::Single(key)).is_ok();
-    // Tokens have no right to notices in namespace `-`.
-    let is_silent = may_write(claim.record.clone()) && !may_write(stored.key.clone());
-    let extent = if is_silent { GiveUpExtent::Whole } else { GiveUpExtent::Broken(stored) };
-    let give_up = GiveUp { record: claim.record.clone(), token: Some(claim.token), extent };
-    match rest.handle.run(caller.identity(), give_up).await.map_err(Problem::of_write)?.1 {
+    let give_up = |extent| GiveUp { record: claim.record.clone(), token: Some(claim.token), extent };
+    let may_write = rest.handle.auth().permit_some(&caller, Right::Write, &KeyRange::Single(claim.record.clone()));
+    let broken = match rest.handle.run(caller.identity(), give_up(GiveUpExtent::Broken(stored))).await {
+        // The session may be full, or have keys to which the caller has no rights. That must not protect its claim.
+        Err(node::Error::Rejected(Rejection::PermissionDenied | Rejection::RequestTooLarge)) if may_write.is_ok() => {
+            Box::pin(rest.handle.run(caller.identity(), give_up(GiveUpExtent::Whole))).await
+        }
+        broken => broken,
+    };
+    match broken.map_err(Problem::of_write)?.1 {
         GiveUpOutcome::Gone { token } => {
             tracing::warn!(
                 resource = notice.resource, session = %session, token = token.get(), by = notice.by,

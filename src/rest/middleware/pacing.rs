@@ -1,4 +1,4 @@
-//! Runs streams and waiting reads at the [pace](api::Pace) of their user.
+//! Runs streams, waiting reads and the parties of barriers at the [pace](api::Pace) of their user.
 
 use axum::extract::Request;
 use axum::http::Method;
@@ -9,12 +9,12 @@ use crate::middleware::namespace_quota::may_wait;
 use crate::request::caller;
 use crate::state::Rest;
 
-/// Paces a read that waits, and the body of a stream. Other requests pass unchanged.
+/// Paces a read or a party that waits, and the body of a stream. Other requests pass unchanged.
 pub(crate) async fn pace<F>(rest: &Rest, request: Request, next: impl FnOnce(Request) -> F) -> Response
 where
     F: Future<Output = Response>,
 {
-    if request.method() != Method::GET {
+    if !is_paced(&request) {
         return next(request).await;
     }
     let (mut parts, body) = request.into_parts();
@@ -22,4 +22,28 @@ where
     let request = Request::from_parts(parts, body);
     let response = if may_wait(&request) { rest.paces.of(&user).run(next(request)).await } else { next(request).await };
     if is_stream(&response) { rest.paces.of(&user).stream(response) } else { response }
+}
+
+/// Whether a request may follow many keys. Each party of a barrier follows all others; a claim waits only for its own turn.
+fn is_paced(request: &Request) -> bool {
+    request.method() == Method::GET || request.uri().path().rsplit('/').take(2).any(|segment| segment == "parties")
+}
+
+#[cfg(test)]
+mod tests {
+    use axum::body::Body;
+
+    use super::*;
+
+    #[test]
+    fn parties_are_paced_and_claims_are_not() {
+        for (method, path, expected) in [
+            (Method::POST, "/v1/cyclic-barriers/a/parties", true),
+            (Method::PUT, "/v1/double-barriers/a/parties/1f", true),
+            (Method::PUT, "/v1/locks/parties/claims/1f", false),
+        ] {
+            let request = Request::builder().method(method).uri(path).body(Body::empty()).unwrap();
+            assert_eq!(is_paced(&request), expected, "{path}");
+        }
+    }
 }
