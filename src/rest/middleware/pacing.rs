@@ -1,4 +1,4 @@
-//! Runs streams, waiting reads and the parties of barriers at the [pace](api::Pace) of their user.
+//! Runs streams, waiting reads, parties of barriers and candidates with priorities at the [pace](api::Pace) of their user.
 
 use axum::extract::Request;
 use axum::http::Method;
@@ -9,7 +9,7 @@ use crate::middleware::namespace_quota::may_wait;
 use crate::request::caller;
 use crate::state::Rest;
 
-/// Paces a read or a party that waits, and the body of a stream. Other requests pass unchanged.
+/// Paces a read, a party or a candidate that waits, and the body of a stream. Other requests pass unchanged.
 pub(crate) async fn pace<F>(rest: &Rest, request: Request, next: impl FnOnce(Request) -> F) -> Response
 where
     F: Future<Output = Response>,
@@ -24,9 +24,13 @@ where
     if is_stream(&response) { rest.paces.of(&user).stream(response) } else { response }
 }
 
-/// Whether a request may follow many keys. Each party of a barrier follows all others; a claim waits only for its own turn.
+/// Whether a request may follow many keys. A party of a barrier follows all others, and so does a candidate with a priority. A claim
+/// waits only for its own turn.
 fn is_paced(request: &Request) -> bool {
-    request.method() == Method::GET || request.uri().path().rsplit('/').take(2).any(|segment| segment == "parties")
+    let segments = || request.uri().path().rsplit('/');
+    request.method() == Method::GET
+        || segments().take(2).any(|segment| segment == "parties")
+        || segments().skip(2).take(2).any(|segment| segment == "priority-elections")
 }
 
 #[cfg(test)]
@@ -40,6 +44,9 @@ mod tests {
         for (method, path, expected) in [
             (Method::POST, "/v1/cyclic-barriers/a/parties", true),
             (Method::PUT, "/v1/double-barriers/a/parties/1f", true),
+            (Method::POST, "/v1/priority-elections/a/candidates", true),
+            (Method::PUT, "/v1/ns/b/priority-elections/a/candidates/1f", true),
+            (Method::POST, "/v1/elections/a/candidates", false),
             (Method::PUT, "/v1/locks/parties/claims/1f", false),
         ] {
             let request = Request::builder().method(method).uri(path).body(Body::empty()).unwrap();
