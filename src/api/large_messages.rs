@@ -65,7 +65,7 @@ struct Shared {
     encoded: Mutex<Bytes>,
 }
 
-/// What the streams of a user have in common.
+/// State that the streams of a user share.
 #[derive(Clone, Debug)]
 struct User {
     pace: Arc<Pace>,

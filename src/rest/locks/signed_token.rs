@@ -21,7 +21,7 @@ use crate::state::Rest;
 /// the same time.
 const LIFE_SECONDS: u64 = 3600;
 
-/// What a claim holds, by names that are unique across namespaces. Those of locks and elections are the names for etcd clients.
+/// The resources of a claim, by names that are unique across namespaces. Locks and elections have their names for etcd clients.
 #[derive(Debug, Serialize)]
 #[serde(untagged)]
 enum Held {
