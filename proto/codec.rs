@@ -58,7 +58,10 @@ impl<U: Message + Default + 'static> codec::Decoder for Decoder<U> {
 
     fn decode(&mut self, message: &mut DecodeBuf<'_>) -> Result<Option<U>, Status> {
         // The message is in one piece.
-        if TypeId::of::<U>() == TypeId::of::<TxnRequest>() && has_too_many_ops(message.chunk()) {
+        if TypeId::of::<U>() == TypeId::of::<TxnRequest>()
+            && has_too_many_ops(message.chunk())
+                .ok_or_else(|| Status::internal("failed to decode Protobuf message: invalid field in a transaction"))?
+        {
             return Err(Status::invalid_argument(format!(
                 "a transaction has at most {OPS_MAX} conditions and operations"
             )));

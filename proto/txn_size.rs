@@ -14,63 +14,44 @@ const FAILURE: usize = 3;
 /// The field of `RequestOp` with a nested transaction.
 const REQUEST_TXN: usize = 4;
 
-/// Whether an encoded `TxnRequest` has more than [`OPS_MAX`] conditions and operations. Counts up to the first invalid field.
-pub(crate) fn has_too_many_ops(txn: &[u8]) -> bool {
+/// Whether an encoded `TxnRequest` has more than [`OPS_MAX`] conditions and operations.
+///
+/// `None`: a field is invalid, or is a group. The caller must refuse the message, because prost can decode operations behind such a field.
+pub(crate) fn has_too_many_ops(txn: &[u8]) -> Option<bool> {
     let mut ops = 0;
-    let (mut next, mut nested) = (Some(txn), Vec::new());
-    while let Some(txn) = next {
-        for (field, content) in (Fields { rest: txn }) {
-            if matches!(field, COMPARE | SUCCESS | FAILURE) {
-                ops += 1;
-                if ops > OPS_MAX {
-                    return true;
+    let (mut txn, mut nested) = (txn, Vec::new());
+    loop {
+        while !txn.is_empty() {
+            let (field, Some(mut content)) = take_field(&mut txn)? else { continue };
+            ops += usize::from(matches!(field, COMPARE | SUCCESS | FAILURE));
+            if ops > OPS_MAX {
+                return Some(true);
+            }
+            while matches!(field, SUCCESS | FAILURE) && !content.is_empty() {
+                if let (REQUEST_TXN, Some(inner)) = take_field(&mut content)? {
+                    nested.push(inner);
                 }
             }
-            if matches!(field, SUCCESS | FAILURE) {
-                nested
-                    .extend((Fields { rest: content }).filter(|(field, _)| *field == REQUEST_TXN).map(|(_, txn)| txn));
-            }
         }
-        next = nested.pop();
-    }
-    false
-}
-
-/// The fields of an encoded message that have a length: strings, bytes and messages. Ends at the first invalid field.
-struct Fields<'a> {
-    rest: &'a [u8],
-}
-
-impl<'a> Iterator for Fields<'a> {
-    type Item = (usize, &'a [u8]);
-
-    fn next(&mut self) -> Option<Self::Item> {
-        loop {
-            let tag = self.number()?;
-            let bytes = match tag & 7 {
-                0 => {
-                    self.number()?;
-                    continue;
-                }
-                1 => 8,
-                2 => self.number()?,
-                5 => 4,
-                _ => return None,
-            };
-            let (content, rest) = self.rest.split_at_checked(bytes)?;
-            self.rest = rest;
-            if tag & 7 == 2 {
-                return Some((tag >> 3, content));
-            }
-        }
+        let Some(next) = nested.pop() else { return Some(false) };
+        txn = next;
     }
 }
 
-impl Fields<'_> {
-    /// Reads a varint.
-    fn number(&mut self) -> Option<usize> {
-        prost::decode_length_delimiter(&mut self.rest).ok()
-    }
+/// Takes the first field of an encoded message. Returns its number, and its content if it is a string, bytes or a message.
+fn take_field<'a>(message: &mut &'a [u8]) -> Option<(usize, Option<&'a [u8]>)> {
+    let mut varint = || prost::decode_length_delimiter(&mut *message).ok();
+    let tag = varint()?;
+    let bytes = match tag & 7 {
+        0 => varint().map(|_| 0)?,
+        1 => 8,
+        2 => varint()?,
+        5 => 4,
+        _ => return None,
+    };
+    let (content, rest) = message.split_at_checked(bytes)?;
+    *message = rest;
+    Some((tag >> 3, (tag & 7 == 2).then_some(content)))
 }
 
 #[cfg(test)]
@@ -82,7 +63,7 @@ mod tests {
     use crate::etcdserverpb::{Compare, PutRequest, RequestOp, TxnRequest};
 
     fn is_refused(txn: &TxnRequest) -> bool {
-        has_too_many_ops(&txn.encode_to_vec())
+        has_too_many_ops(&txn.encode_to_vec()).expect("a valid message")
     }
 
     fn op(request: Request) -> RequestOp {
@@ -123,7 +104,18 @@ mod tests {
             let op = [&[0x22][..], &length(txn.len()), &txn].concat();
             txn = [&[0x12][..], &length(op.len()), &op].concat();
         }
-        assert!(!has_too_many_ops(&txn));
+        assert_eq!(has_too_many_ops(&txn), Some(false));
+    }
+
+    #[test]
+    fn no_field_hides_operations() {
+        let ops = [0x12, 0].repeat(OPS_MAX + 1);
+        let behind_group = [&[0x7b, 0x7c][..], &ops].concat();
+        // The operation ends after the first byte of its transaction. prost only notices that at the end.
+        let beyond_its_op = [&[0x12, 5, 0x22][..], &length(ops.len()), &ops].concat();
+        for txn in [behind_group, beyond_its_op, vec![0x12, 2, 0x7b, 0x7c]] {
+            assert_eq!(has_too_many_ops(&txn), None);
+        }
     }
 
     fn length(bytes: usize) -> Vec<u8> {

@@ -34,7 +34,7 @@ pub struct Claim {
     /// The places: at least one, each in another line.
     pub places: Vec<Place>,
     /// Key of the record, if it is separate from the claim's keys. Claims on several lines and on read-write locks have
-    /// one.
+    /// one. It lies below `/<namespace>/_meta/`: see [`ClaimRecord::of`].
     pub record: Option<Bytes>,
     /// Behaviour when the claim does not hold at once.
     pub enqueue: Enqueue,

@@ -22,7 +22,7 @@ use crate::invalid::{Invalid, check_key};
 use crate::{Contender, Ledger, Queue, SemaphoreLimit};
 
 /// A place in one line.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Place {
     /// In the line of a mutex.
     Mutex {

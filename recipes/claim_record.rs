@@ -2,11 +2,12 @@
 //!
 //! The record of a claim on one line is the claim's own key. It is a separate key on the same lease if the claim has
 //! several keys, or if its key must not be rewritten (the order in a read-write lock depends on that). Then it lists
-//! the claim's keys.
+//! the claim's keys, and lies below `/<namespace>/_meta/`.
 //!
 //! Other clients may write anything there. Unreadable values count as empty.
 
 use bytes::Bytes;
+use model::{KeyValue, namespace_of};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -60,6 +61,15 @@ impl ClaimRecord {
     pub fn read(value: &[u8]) -> Self {
         let record = CLAIM_BOUND.read(value).filter(|record: &Self| record.keys.len() <= PLACES_MAX);
         record.unwrap_or_else(|| Self { ended: value.starts_with(ENDED), ..Self::default() })
+    }
+
+    /// Parses the record in a key. Only a separate record lists other keys: each client of a lock or an election chooses
+    /// the value of its own key.
+    #[must_use]
+    pub fn of(kv: &KeyValue) -> Self {
+        let is_separate = namespace_of(&kv.key).is_some_and(|(_, rest)| rest.starts_with(b"_meta/"));
+        let record = Self::read(&kv.value);
+        if is_separate { record } else { Self { keys: Vec::new(), shared: None, ..record } }
     }
 
     /// The value of the record. It is empty when all fields are, like the value that etcd's clients write.

@@ -327,13 +327,27 @@ fn a_record_reaches_no_keys_but_those_of_its_own_lease() {
     ledger.put_all([
         ("theirs".into(), Bytes::new(), lease(2)),
         ("mine".into(), Bytes::new(), lease(1)),
-        ("record".into(), keys.write(), lease(1)),
+        ("/ns/_meta/1".into(), keys.write(), lease(1)),
     ]);
-    let forged = GiveUp { record: "record".into(), token: None, extent: GiveUpExtent::Whole };
+    let forged = GiveUp { record: "/ns/_meta/1".into(), token: None, extent: GiveUpExtent::Whole };
     ledger.run(forged);
     let left: Vec<_> = ledger.range(&KeyRange::prefix("".into())).map(|kv| kv.key.clone()).collect();
     assert!(left.is_empty() || left == ["theirs"], "{left:?}");
     assert!(ledger.get(b"theirs").unwrap().is_some() && ledger.get(b"mine").unwrap().is_none());
+}
+
+#[test]
+fn the_value_of_a_place_names_neither_its_token_nor_other_keys() {
+    for (line, older) in [(LOCK, "/ns/_sessions/1"), ("app1/lock/", "app2/lock/1")] {
+        let mut ledger = with_leases(1);
+        ledger.put_all([(older.into(), Bytes::new(), lease(1))]);
+        let mine = claim(1, &[mutex(line)]);
+        let token = claimed(&mut ledger, &mine).token;
+        let forged = ClaimRecord { keys: vec![older.into()], shared: Some(older.into()), ..ClaimRecord::default() };
+        ledger.put_all([(mine.record_key(), forged.write(), lease(1))]);
+        assert_eq!(give_up(&mut ledger, &mine, Some(token), GiveUpExtent::Whole), GiveUpOutcome::Gone { token });
+        assert!(ledger.get(older.as_bytes()).unwrap().is_some(), "{older}");
+    }
 }
 
 #[test]
@@ -344,6 +358,9 @@ fn the_session_of_a_broken_claim_is_notified_and_keeps_its_other_claims() {
     claimed(&mut ledger, &other);
     let notice = Notice { key: "/ns/_notices/1".into(), value: "why".into() };
     let tell = Notify { record: mine.record_key(), token: Some(token), notice: notice.clone() };
+    assert_eq!(ledger.run(tell.clone()), NotifyOutcome::Notified { token });
+    assert_eq!(ledger.get(b"/ns/_notices/1").unwrap(), None, "the lease has no session");
+    ledger.put_all([("/ns/_sessions/1".into(), "{}".into(), lease(1))]);
     assert_eq!(ledger.run(tell.clone()), NotifyOutcome::Notified { token });
     assert_eq!(give_up(&mut ledger, &mine, None, GiveUpExtent::Broken(notice)), GiveUpOutcome::Gone { token });
     let told = ledger.get(b"/ns/_notices/1").unwrap().unwrap();

@@ -19,8 +19,8 @@ use crate::sync::{
 };
 use crate::{
     Amend, AmendOutcome, Campaign, Claim, ClaimOutcome, GiveUp, GiveUpOutcome, Idempotent, IdempotentOutcome, Invalid,
-    Ledger, LimitOutcome, Notify, NotifyOutcome, OpenSession, Proclaim, ProclaimOutcome, PutExpiring,
-    PutExpiringOutcome, Release, ReleaseOutcome, RequiredPermission, SessionOutcome, SetLimit,
+    Ledger, LimitOutcome, Notify, NotifyOutcome, OpenChosenSession, OpenSession, Proclaim, ProclaimOutcome,
+    PutExpiring, PutExpiringOutcome, Release, ReleaseOutcome, RequiredPermission, SessionOutcome, SetLimit,
 };
 
 /// The command of one recipe.
@@ -134,6 +134,8 @@ recipes! {
     7 SetLimit needs TakePart -> LimitOutcome,
     /// Notifies a session about one of its claims.
     8 Notify needs TakePart -> NotifyOutcome,
+    /// Opens a session whose id a client chose.
+    9 OpenChosenSession needs TakePart -> SessionOutcome,
     /// Makes a session a candidate in an election.
     20 Campaign -> ClaimOutcome,
     /// Changes the leader's value.

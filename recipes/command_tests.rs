@@ -191,6 +191,7 @@ fn command() -> impl Strategy<Value = Command> {
         (bytes(), option::of(any::<i64>())).prop_map(|(key, token)| Release { key, token: token.map(Revision::new) });
     prop_oneof![
         open().prop_map(Command::OpenSession),
+        open().prop_map(|open| OpenChosenSession { open }.into()),
         claim().prop_map(Command::Claim),
         release.prop_map(Command::Release),
         configuration(),

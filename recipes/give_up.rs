@@ -19,7 +19,7 @@ use model::{KeyValue, LeaseId, Revision, Right, namespace_of, wire};
 use crate::claim_place::{contender_key, place_list, sharers, writers};
 use crate::claim_record::PLACES_MAX;
 use crate::invalid::{Invalid, check_key};
-use crate::names::VERBATIM_NAMESPACE;
+use crate::names::{VERBATIM_NAMESPACE, notified_session};
 use crate::permission::{Owner, RequiredPermission};
 use crate::{ClaimRecord, ClaimStatus, Ledger, Place};
 
@@ -122,7 +122,7 @@ impl GiveUp {
     pub(crate) fn apply<L: Ledger>(&self, ledger: &mut L) -> Result<GiveUpOutcome, L::Fault> {
         let Some(kv) = ledger.get(&self.record)? else { return Ok(GiveUpOutcome::NotHeld) };
         ledger.permit_claim(&kv.key, || kv.lease.is_some())?;
-        let mut record = ClaimRecord::read(&kv.value);
+        let mut record = ClaimRecord::of(&kv);
         let token = token_of(&kv, &record, ledger)?;
         if self.token.is_some_and(|meant| meant != token) {
             return Ok(GiveUpOutcome::Stale { current: token });
@@ -173,9 +173,14 @@ impl Notice {
         check_key(&self.key)
     }
 
-    /// Notifies the session of `lease`.
+    /// Notifies the session of `lease`, if the key is its notice. The caller has checked the client's right to the claim. The
+    /// recipe acts as a member here, because a right to write notices would let the client forge them.
     pub(crate) fn write<L: Ledger>(&self, lease: LeaseId, ledger: &mut L) -> Result<(), L::Fault> {
-        if lease.is_some() { ledger.put(self.key.clone(), self.value.clone(), lease) } else { Ok(()) }
+        let Some(record) = notified_session(&self.key, lease).filter(|_| lease.is_some()) else { return Ok(()) };
+        ledger.as_member(|ledger| {
+            let is_session = ledger.get(&record)?.is_some_and(|record| record.lease == lease);
+            if is_session { ledger.put(self.key.clone(), self.value.clone(), lease) } else { Ok(()) }
+        })
     }
 }
 

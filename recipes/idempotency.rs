@@ -139,7 +139,7 @@ impl Idempotent {
             let outcome = stored.outcome(ledger)?;
             if let (Some(command), Outcome::OpenSession(SessionOutcome::Opened { lease, .. })) =
                 (&self.command, &outcome)
-                && let Some(command) = asked_again(command, *lease, generation)
+                && let Some(command) = asked_again(command, (!ledger.is_foreign(*lease)).then_some(*lease), generation)
             {
                 // A client that may write the record can name any session there.
                 ledger.permit(command.permission().owner)?;
@@ -272,13 +272,18 @@ fn opened_beside(command: &Command) -> Option<(&OpenSession, &Bytes)> {
 
 /// The command that requests a place again, now for the existing session. At a cyclic barrier it names the generation
 /// at which the party arrived.
-fn asked_again(command: &Command, lease: LeaseId, generation: Option<u64>) -> Option<Command> {
+///
+/// `lease` is `None` if the session has ended and another client has taken its id. The command then names the session
+/// that it would have opened. That one does not exist either, so the outcome is that of an ended session.
+fn asked_again(command: &Command, lease: Option<LeaseId>, generation: Option<u64>) -> Option<Command> {
     let mut command = command.clone();
     if let Command::Arrive(arrive) = &mut command {
         arrive.generation = generation;
     }
     let session = session_of_place!(&mut command)?;
-    let opened = std::mem::replace(session, Session::Existing(lease)).lease();
+    let opened = session.lease();
+    let lease = lease.unwrap_or(opened);
+    *session = Session::Existing(lease);
     // A separate record of a claim is named after its session.
     if let Command::Claim(Claim { record: Some(record), .. }) = &mut command
         && let Some(records) = record.strip_suffix(&*contender_key(b"", opened))

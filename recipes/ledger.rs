@@ -100,6 +100,14 @@ pub trait Ledger {
     /// the lease, and the lease ends in the revision in which the key is deleted or moves to another lease.
     fn grant_lease(&mut self, id: LeaseId, ttl: i64, key: Option<&Bytes>);
 
+    /// Records that a client chose the id of a lease, if this command has granted the lease.
+    fn mark_as_chosen(&mut self, _id: LeaseId) {}
+
+    /// Whether another client owns the lease and chose its id. The proposer may mean an ended lease with this id.
+    fn is_foreign(&self, _id: LeaseId) -> bool {
+        false
+    }
+
     /// Whether the lease ends with this key.
     fn ends_with(&self, id: LeaseId, key: &Bytes) -> bool;
 
@@ -109,15 +117,6 @@ pub trait Ledger {
     ///
     /// A local failure; pass it on.
     fn read(&self, range: &KeyRange, limit: usize) -> Result<Vec<KeyValue>, Self::Fault>;
-
-    /// Every key that begins with `prefix`, in byte order.
-    ///
-    /// # Errors
-    ///
-    /// A local failure; pass it on.
-    fn range(&self, prefix: &Bytes) -> Result<Vec<KeyValue>, Self::Fault> {
-        self.read(&KeyRange::prefix(prefix.clone()), usize::MAX)
-    }
 
     /// Whether this command has written or deleted the key.
     fn has_written(&self, key: &Bytes) -> bool;

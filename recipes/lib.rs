@@ -54,7 +54,8 @@ pub use idempotency::{Idempotent, IdempotentOutcome, RECORDS_MAX, was_answered};
 pub use invalid::{Invalid, TTL_SECONDS_MAX};
 pub use ledger::Ledger;
 pub use lock_delay::{
-    LOCK_DELAY_SECONDS_MAX, LockDelay, SESSION_BOUND, SESSION_RECORDS, ended, is_ended, is_session_record,
+    LOCK_DELAY_SECONDS_MAX, LockDelay, SESSION_BOUND, SESSION_RECORDS, ended, has_own_settings, is_ended,
+    is_session_record,
 };
 pub use model::CodecError;
 pub use notify::{Notify, NotifyOutcome};
@@ -64,5 +65,5 @@ pub use release::{Release, ReleaseOutcome};
 pub use resource_counts::{InUse, ResourceCounts};
 pub use resource_kind::{ResourceKind, is_managed};
 pub use semaphore::{LimitOutcome, SemaphoreLimit, SetLimit};
-pub use session::{OpenSession, Session, SessionOutcome, SessionRecord};
-pub use stored_json::{RecordBound, json_memory};
+pub use session::{OpenChosenSession, OpenSession, Session, SessionOutcome, SessionRecord};
+pub use stored_json::{OBJECT_BYTES, RecordBound, VALUE_BYTES, json_memory};

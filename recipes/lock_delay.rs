@@ -8,7 +8,7 @@
 //! The remaining keys are marked as ended. A lock that is released, or whose session is closed, is free at once.
 
 use bytes::Bytes;
-use model::LeaseId;
+use model::{KeyValue, LeaseId};
 use serde::{Deserialize, Serialize};
 
 use crate::claim_record::{CLAIM_BOUND, ENDED};
@@ -66,6 +66,13 @@ pub fn is_session_record(key: &[u8], lease: LeaseId) -> bool {
     let folder_end = key.iter().rposition(|byte| *byte == b'/').map_or(0, |slash| slash + 1);
     // A lease can have a million keys, so most of them are recognised without memory.
     key[..folder_end].ends_with(SESSION_RECORDS.as_bytes()) && contender_key(&key[..folder_end], lease) == key
+}
+
+/// Whether the settings in the record of a session count. No recipe rewrites a record. A client can do that without the right
+/// to the session's other keys, so the settings of a rewritten record must not act on them.
+#[must_use]
+pub const fn has_own_settings(record: &KeyValue) -> bool {
+    record.version == 1
 }
 
 /// The value of a claim that outlives its session. One session can have thousands of claims, so this function does not

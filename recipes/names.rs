@@ -12,7 +12,7 @@
 //! contenders of `a` are all keys under `a/`.
 
 use bytes::Bytes;
-use model::{LeaseId, NAMESPACE_BYTES_MAX};
+use model::{LeaseId, NAMESPACE_BYTES_MAX, namespace_of};
 use thiserror::Error;
 
 use crate::{SESSION_RECORDS, contender_key};
@@ -121,6 +121,14 @@ impl Namespace {
     pub fn is_default(&self) -> bool {
         self.0 == DEFAULT_NAMESPACE
     }
+}
+
+/// The key of the record of the session `lease`, if `key` is the notice to it in some namespace.
+#[must_use]
+pub fn notified_session(key: &[u8], lease: LeaseId) -> Option<Bytes> {
+    let (namespace, rest) = namespace_of(key)?;
+    let session = rest.strip_prefix(NOTICES.as_bytes()).filter(|session| contender_key(b"", lease) == **session)?;
+    Some([b"/", namespace, SESSION_RECORDS.as_bytes(), session].concat().into())
 }
 
 /// Checks the name of a resource.

@@ -26,7 +26,7 @@ wire!(Notify { record, token, notice });
 /// Outcome of [`Notify`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NotifyOutcome {
-    /// The session was notified.
+    /// The session was notified. A lease without a session gets no notice.
     Notified {
         /// The claim's token.
         token: Revision,
@@ -47,8 +47,9 @@ impl Notify {
     }
 
     pub(crate) fn apply<L: Ledger>(&self, ledger: &mut L) -> Result<NotifyOutcome, L::Fault> {
+        ledger.permit_to_take_part(&self.record)?;
         let Some(kv) = ledger.get(&self.record)? else { return Ok(NotifyOutcome::NotHeld) };
-        let current = token_of(&kv, &ClaimRecord::read(&kv.value), ledger)?;
+        let current = token_of(&kv, &ClaimRecord::of(&kv), ledger)?;
         if self.token.is_some_and(|token| token != current) {
             return Ok(NotifyOutcome::Stale { current });
         }

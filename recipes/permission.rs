@@ -3,7 +3,8 @@
 //!
 //! Recipes write keys that clients must not write directly, because they could then delete those of others. So the
 //! command's session has to be one of the proposer's own, unless the proposer may write the keys anyway. This file only
-//! declares the requirement; the state machine checks it. Users of the auth store are checked by the keys alone.
+//! declares the requirement; the state machine checks it. Users of the auth store are checked by the keys alone,
+//! unless they may report on a configuration.
 
 use bytes::Bytes;
 use model::{LeaseId, Right};
@@ -26,6 +27,8 @@ pub enum Owner<'a> {
     Any,
     /// This session.
     Session(LeaseId),
+    /// This session, which the proposer uses as its own. So it must not be [foreign](crate::Ledger::is_foreign).
+    Participant(LeaseId),
     /// The session to which this key is attached; any, if it has no lease.
     OfKey(&'a Bytes),
     /// The session of the first key in the line of this prefix.
@@ -41,7 +44,7 @@ impl<'a> RequiredPermission<'a> {
     /// The right to take part, with this session. A session that the command opens belongs to the proposer.
     pub(crate) const fn to_take_part(session: &Session) -> Self {
         match session {
-            Session::Existing(lease) => Self::of(Owner::Session(*lease)),
+            Session::Existing(lease) => Self::of(Owner::Participant(*lease)),
             Session::New(_) => Self::of_any(Right::TakePart),
         }
     }

@@ -15,6 +15,7 @@ use bytes::Bytes;
 use model::{KeyValue, Revision};
 
 use crate::claim_record::weight_of;
+use crate::sync::candidate::priority_of;
 
 /// Maximum number of contenders in a block: few enough that moving them copies only some kilobytes, enough to keep the
 /// number of blocks low.
@@ -29,6 +30,8 @@ pub struct Contender {
     pub key: Bytes,
     /// Number of permits that it takes: at least one.
     pub weight: u32,
+    /// Its priority, if it is a candidate of a priority election. It does not affect the order of the queue.
+    pub priority: Option<i32>,
 }
 
 impl Contender {
@@ -131,21 +134,26 @@ impl Queue {
         None
     }
 
-    /// Adds the contender of a key. An existing one keeps its place and gets the key's present weight.
+    /// Adds the contender of a key. An existing one keeps its place and gets the key's present weight and priority.
     pub fn join(&mut self, kv: &KeyValue) {
-        self.insert(kv.create_revision, &kv.key, weight_of(&kv.value));
+        self.insert_with(kv.create_revision, &kv.key, weight_of(&kv.value), priority_of(kv));
     }
 
     /// Adds a contender. For an existing one it changes the weight, since a rewritten key keeps its create revision.
     pub fn insert(&mut self, create_revision: Revision, key: &[u8], weight: u32) {
+        self.insert_with(create_revision, key, weight, None);
+    }
+
+    fn insert_with(&mut self, create_revision: Revision, key: &[u8], weight: u32, priority: Option<i32>) {
         let place = (create_revision, key);
-        let contender = || Contender { create_revision, key: Bytes::copy_from_slice(key), weight };
+        let contender = || Contender { create_revision, key: Bytes::copy_from_slice(key), weight, priority };
         let index = self.block_of(place);
         let Some(block) = self.blocks.get_mut(index) else {
             return self.push(contender());
         };
         match block.binary_search_by(|other| other.place().cmp(&place)) {
             Ok(at) => {
+                block[at].priority = priority;
                 let old = std::mem::replace(&mut block[at].weight, weight);
                 self.weights[index] = self.weights[index] - u64::from(old) + u64::from(weight);
             }

@@ -80,6 +80,16 @@ pub struct OpenSession {
 
 wire!(OpenSession { lease, ttl, record });
 
+/// Opens a session whose id a client chose. It can be the id of an ended session, so other clients cannot use the new
+/// one: see [`Ledger::is_foreign`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct OpenChosenSession {
+    /// The session.
+    pub open: OpenSession,
+}
+
+wire!(OpenChosenSession { open });
+
 /// A key that exists as long as its session.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SessionRecord {
@@ -123,6 +133,7 @@ impl OpenSession {
     pub(crate) fn apply<L: Ledger>(&self, ledger: &mut L) -> Result<SessionOutcome, L::Fault> {
         let lease = self.lease;
         if let Some(ttl) = ledger.lease_ttl(lease) {
+            self.record.iter().try_for_each(|record| ledger.permit_to_take_part(&record.key))?;
             return Ok(SessionOutcome::Conflict { lease, ttl });
         }
         self.write(None, ledger)?;
@@ -136,6 +147,18 @@ impl OpenSession {
             Some(record) => ledger.put(record.key.clone(), record.value.clone(), self.lease),
             None => Ok(()),
         }
+    }
+}
+
+impl OpenChosenSession {
+    pub(crate) fn check(&self) -> Result<(), Invalid> {
+        self.open.check()
+    }
+
+    pub(crate) fn apply<L: Ledger>(&self, ledger: &mut L) -> Result<SessionOutcome, L::Fault> {
+        let outcome = self.open.apply(ledger)?;
+        ledger.mark_as_chosen(self.open.lease);
+        Ok(outcome)
     }
 }
 

@@ -6,10 +6,10 @@
 use serde::de::DeserializeOwned;
 
 /// Memory of a parsed value in bytes, with its name or with the spare room of its array.
-const VALUE_BYTES: usize = 64;
+pub const VALUE_BYTES: usize = 64;
 
 /// Additional memory of a parsed object in bytes: one node of a B-tree.
-const OBJECT_BYTES: usize = 576;
+pub const OBJECT_BYTES: usize = 576;
 
 /// The largest size of a kind of record.
 #[derive(Clone, Copy, Debug)]

@@ -85,7 +85,7 @@ impl Acknowledge {
     }
 
     pub(crate) const fn permission(&self) -> RequiredPermission<'_> {
-        RequiredPermission { right: Right::Acknowledge, owner: Owner::Session(self.lease) }
+        RequiredPermission { right: Right::Acknowledge, owner: Owner::Participant(self.lease) }
     }
 
     pub(crate) fn apply<L: Ledger>(&self, ledger: &mut L) -> Result<AckOutcome, L::Fault> {
@@ -134,8 +134,8 @@ impl Acknowledge {
             Some(_) | None => {}
         }
         match self.status {
-            AckStatus::Applied => rollout.applied += 1,
-            AckStatus::Failed | AckStatus::Rejected => rollout.failed += 1,
+            AckStatus::Applied => rollout.applied = rollout.applied.saturating_add(1),
+            AckStatus::Failed | AckStatus::Rejected => rollout.failed = rollout.failed.saturating_add(1),
         }
         rollout.forgiven = rollout.forgiven.min(rollout.failed);
         rollout.advance();

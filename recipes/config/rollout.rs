@@ -25,6 +25,12 @@ const PARTS_MAX: usize = 64;
 /// number falls.
 const FORGOTTEN_MAX: usize = 2;
 
+/// Size in bytes of acknowledgements after which a command deletes no more of them. Other clients can write large ones.
+const FORGOTTEN_BYTES_MAX: usize = 1024 * 1024;
+
+/// Number of acknowledgements in one read. Each may have the maximum size.
+const ACKS_AT_ONCE: usize = 8;
+
 /// Maximum size of the fields before a rollout's `step`. The label is the only long one.
 const HEAD_BYTES_MAX: usize = 2048;
 
@@ -302,14 +308,20 @@ impl Rollout {
     /// Up to `most` acknowledgements of earlier rollouts, to be deleted. The limit keeps a single command from deleting
     /// all of them.
     pub(super) fn forget<L: Ledger>(&mut self, ledger: &L, set: &[u8], most: usize) -> Result<Vec<Bytes>, L::Fault> {
-        let (start, end) = (below(set, self.forgotten.as_bytes().max(b"acks/")), acks_prefix(set, self.version));
-        let acks = ledger.read(&KeyRange::Span { start, end: end.clone() }, most)?;
-        let next: Bytes = match acks.last() {
-            Some(last) if acks.len() == most => [&last.key[..], b"\0"].concat().into(),
-            _ => end,
-        };
+        let (mut next, end) = (below(set, self.forgotten.as_bytes().max(b"acks/")), acks_prefix(set, self.version));
+        let (mut keys, mut bytes) = (Vec::new(), 0);
+        while next != end && keys.len() < most && bytes < FORGOTTEN_BYTES_MAX {
+            let wanted = ACKS_AT_ONCE.min(most - keys.len());
+            let acks = ledger.read(&KeyRange::Span { start: next, end: end.clone() }, wanted)?;
+            next = match acks.last() {
+                Some(last) if acks.len() == wanted => [&last.key[..], b"\0"].concat().into(),
+                _ => end.clone(),
+            };
+            bytes += acks.iter().map(|kv| kv.key.len() + kv.value.len()).sum::<usize>();
+            keys.extend(acks.into_iter().map(|kv| kv.key));
+        }
         self.forgotten = String::from_utf8_lossy(&next[set.len()..]).into_owned();
-        Ok(acks.into_iter().map(|kv| kv.key).collect())
+        Ok(keys)
     }
 
     /// The timer that it needs, if it waits for a time.

@@ -38,18 +38,6 @@ pub enum Wait {
     ForMs(u32),
 }
 
-impl Wait {
-    /// The time in the value of a timer that has no other content; `None` for foreign values.
-    #[must_use]
-    pub fn parse(value: &[u8]) -> Option<Self> {
-        RecordBound::SMALL.read(value)
-    }
-
-    pub(crate) fn write(self) -> Bytes {
-        serde_json::to_vec(&self).expect("a time is a number").into()
-    }
-}
-
 impl Timer {
     /// The timer in the value of its key; `None` for foreign values.
     #[must_use]

@@ -9,70 +9,29 @@
 //! - In etcd's elections the oldest key always leads. So this election has a layout of its own, and etcd's clients
 //!   cannot take part.
 //! - The leadership passes on in the revision in which the leader leaves. If its session ends, the state machine
-//!   appoints the successor (`succession.rs`). No candidate has to be connected.
+//!   appoints the successor. No candidate has to be connected.
+//! - A command reads only a few keys. It finds the order in the index of contenders (`succession.rs`).
 //! - Terms rise with every change of the leader, even if the successor's candidacy is older.
-//! - A vacancy arises only if a client deletes keys directly, or if a new leader's client disconnects before it gets
-//!   the answer. A waiting candidate fills it with [`FillVacancy`].
+//! - A vacancy arises only if a client deletes keys directly, if a new leader's client disconnects before it gets
+//!   the answer, or if a session that ends leads very many candidates. A waiting candidate fills it with [`FillVacancy`].
 
 use std::cmp::Reverse;
 
 use bytes::Bytes;
-use model::{KeyValue, LeaseId, Revision, wire};
-use serde::{Deserialize, Serialize};
+use model::{KeyValue, LeaseId, Revision, namespace_of, wire};
 
+use super::candidate::{CANDIDATES, Candidate};
 use super::keys::{NoSession, absent, below, write};
+use super::succession::{positions, successor};
 use crate::invalid::{Invalid, check_key};
 use crate::permission::{Owner, RequiredPermission};
 use crate::session::check_lease;
-use crate::{Ledger, RecordBound, Session, contender_key};
+use crate::{Ledger, Session, contender_key};
 
 /// Part of the keys of all priority elections, before their names. The state machine recognises a leadership by it.
 const ELECTIONS: &[u8] = b"/priority-elections/";
 
-/// Part of the keys of candidates, after the prefix of the election.
-pub(super) const CANDIDATES: &[u8] = b"candidates/";
-
 const LEADER: &[u8] = b"leader";
-
-/// Bound of the line of JSON in a candidate's value: a priority, and a media type of 256 bytes. It is low, because one
-/// command reads all candidates.
-const LINE_BOUND: RecordBound = RecordBound { bytes: 640, values: 8 };
-
-/// Value of a candidate's key.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct Candidate {
-    /// The highest priority comes first.
-    pub priority: i32,
-    /// The media type of the value.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub content_type: Option<String>,
-    /// The value that it proclaims as the leader.
-    #[serde(skip)]
-    pub value: Bytes,
-}
-
-impl Candidate {
-    /// The candidate in the value of a key. A foreign value counts as a proclamation without priority.
-    #[must_use]
-    pub fn read(stored: &Bytes) -> Self {
-        let line = stored.iter().take(LINE_BOUND.bytes).position(|byte| *byte == b'\n');
-        let known = line.and_then(|end| Some((end, LINE_BOUND.read::<Self>(&stored[..end])?)));
-        match known {
-            Some((end, candidate)) => Self { value: stored.slice(end + 1..), ..candidate },
-            None => Self { value: stored.clone(), ..Self::default() },
-        }
-    }
-
-    /// The value to store.
-    #[must_use]
-    pub fn write(&self) -> Bytes {
-        let mut stored = serde_json::to_vec(self).expect("numbers and texts are always JSON");
-        stored.push(b'\n');
-        stored.extend_from_slice(&self.value);
-        stored.into()
-    }
-}
 
 /// The state of an election, read from its keys.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -116,6 +75,19 @@ pub fn election_led(key: &Bytes) -> Option<Bytes> {
     name[..=begin].ends_with(ELECTIONS).then(|| key.slice(..=name.len()))
 }
 
+/// The key of the candidacy of `lease`, if `key` is the leadership of an election in a namespace.
+#[must_use]
+pub fn candidacy_of_leader(key: &Bytes, lease: LeaseId) -> Option<Bytes> {
+    let (election, (_, rest)) = (election_led(key)?, namespace_of(key)?);
+    (rest.split(|byte| *byte == b'/').count() == 3).then(|| contender_key(&below(&election, CANDIDATES), lease))
+}
+
+/// Prefix of the keys of the candidates in the election whose leadership `key` is, if it is one.
+#[must_use]
+pub fn candidates_for(key: &Bytes) -> Option<Bytes> {
+    election_led(key).map(|prefix| below(&prefix, CANDIDATES))
+}
+
 /// The value of a leadership: its session, and its beginning in milliseconds since 1970.
 #[must_use]
 pub fn leadership(lease: LeaseId, since_ms: u64) -> Bytes {
@@ -124,6 +96,24 @@ pub fn leadership(lease: LeaseId, since_ms: u64) -> Bytes {
 
 fn led_since(leadership: &[u8]) -> Option<u64> {
     std::str::from_utf8(leadership).ok()?.split_once(' ')?.1.parse().ok()
+}
+
+/// The key of a session's candidacy, if it has one.
+fn candidacy<L: Ledger>(ledger: &L, prefix: &[u8], lease: LeaseId) -> Result<Option<KeyValue>, L::Fault> {
+    let found = ledger.get(&contender_key(&below(prefix, CANDIDATES), lease))?;
+    Ok(found.filter(|kv| lease.is_some() && kv.lease == lease))
+}
+
+/// The key of the candidate that leads, and its term.
+fn leader<L: Ledger>(ledger: &L, prefix: &[u8]) -> Result<Option<(KeyValue, Revision)>, L::Fault> {
+    let Some(led) = ledger.get(&below(prefix, LEADER))? else { return Ok(None) };
+    Ok(candidacy(ledger, prefix, led.lease)?.map(|kv| (kv, led.mod_revision)))
+}
+
+/// The session of the first candidate in the order of succession, other than `except`.
+fn first<L: Ledger>(ledger: &mut L, prefix: &[u8], except: LeaseId) -> Result<Option<LeaseId>, L::Fault> {
+    let folder = below(prefix, CANDIDATES);
+    Ok(successor(ledger.contenders(&folder)?, &folder, |lease| lease != except))
 }
 
 /// Makes `next` the leader, or none. The recipe acts as a member here, because a leaving client may not write for
@@ -192,8 +182,7 @@ impl Nominate {
     pub(crate) fn apply<L: Ledger>(&self, ledger: &mut L) -> Result<NominateOutcome, L::Fault> {
         let (key, lease) = (self.key(), self.session.lease());
         ledger.permit_to_take_part(&key)?;
-        let mut keys = ledger.range(&self.prefix)?;
-        let before = keys.iter().position(|kv| kv.key == key).map(|at| keys.swap_remove(at));
+        let before = ledger.get(&key)?;
         let is_new = before.is_none();
         let why_not = match &before {
             None => absent(&self.session, ledger),
@@ -202,6 +191,7 @@ impl Nominate {
         if let Some(absent) = why_not {
             return Ok(NominateOutcome::NoSession(absent));
         }
+        let (ahead, leader, term) = self.rank(ledger, &key, before.as_ref())?;
         // As with every place, the first repeated request rewrites it.
         let is_settled = |kv: &KeyValue| kv.version > 1 && kv.lease == lease && kv.value == self.value;
         let candidate = match before {
@@ -213,18 +203,41 @@ impl Nominate {
                 write(ledger, before.as_ref(), key, self.value.clone(), lease)?
             }
         };
-        keys.push(candidate.clone());
-        let Ranking { line, term, .. } = Ranking::of(&self.prefix, &keys);
-        let term = match term {
-            Some(term) => term,
-            None => {
-                seat(ledger, &self.prefix, Some(line[0].lease))?;
-                ledger.revision()
-            }
-        };
-        let ahead = line.iter().position(|kv| kv.lease == lease).expect("it is one of them");
-        let leader = line[0].clone();
+        let leader = leader.unwrap_or_else(|| candidate.clone());
+        if term.is_none() {
+            seat(ledger, &self.prefix, Some(leader.lease))?;
+        }
+        let term = term.unwrap_or_else(|| ledger.revision());
         Ok(NominateOutcome::Ranked(Box::new(Rank { candidate, is_new, ahead, leader, term })))
+    }
+
+    /// The rank that the candidate gets: the number of candidates before it, the leader if that is another one, and the
+    /// term. Without a term, this command has to appoint the leader.
+    fn rank<L: Ledger>(
+        &self,
+        ledger: &mut L,
+        key: &Bytes,
+        before: Option<&KeyValue>,
+    ) -> Result<(usize, Option<KeyValue>, Option<Revision>), L::Fault> {
+        let led = ledger.get(&below(&self.prefix, LEADER))?;
+        if let Some(led) = led.filter(|led| led.lease == self.session.lease()) {
+            return Ok((0, None, Some(led.mod_revision)));
+        }
+        let (leader, term) = leader(ledger, &self.prefix)?.unzip();
+        let created = before.map_or_else(|| ledger.revision(), |kv| kv.create_revision);
+        let own = (Reverse(Candidate::read(&self.value).priority), created, &key[..]);
+        let waits = |other: &[u8]| other != own.2 && leader.as_ref().is_none_or(|leader| leader.key != other);
+        let folder = below(&self.prefix, CANDIDATES);
+        let ahead =
+            positions(ledger.contenders(&folder)?, &folder).filter(|other| *other < own && waits(other.2)).count();
+        Ok(match leader {
+            Some(leader) => (ahead + 1, Some(leader), term),
+            None if ahead == 0 => (0, None, None),
+            None => {
+                let next = first(ledger, &self.prefix, self.session.lease())?.unwrap_or(LeaseId::NONE);
+                (ahead, candidacy(ledger, &self.prefix, next)?, None)
+            }
+        })
     }
 }
 
@@ -270,24 +283,24 @@ impl StepDown {
     }
 
     pub(crate) fn apply<L: Ledger>(&self, ledger: &mut L) -> Result<StepDownOutcome, L::Fault> {
-        let Ranking { line, term, .. } = Ranking::of(&self.prefix, &ledger.range(&self.prefix)?);
-        let Some(at) = line.iter().position(|kv| kv.lease == self.lease) else {
+        let Some(own) = candidacy(ledger, &self.prefix, self.lease)? else {
             return Ok(StepDownOutcome::NotStanding);
         };
-        let leads = at == 0 && term.is_some();
+        let (leader, term) = leader(ledger, &self.prefix)?.unzip();
+        let leads = leader.is_some_and(|leader| leader.lease == self.lease);
         let needs_to = self.term.is_some() || self.successor.is_some();
         if needs_to && !(leads && self.term.is_none_or(|meant| term == Some(meant))) {
             return Ok(StepDownOutcome::NotLeader { term });
         }
-        let mut others = line.iter().map(|kv| kv.lease).filter(|lease| *lease != self.lease);
         let next = match self.successor {
-            Some(successor) => others.find(|lease| *lease == successor),
-            None => others.next(),
+            Some(named) => candidacy(ledger, &self.prefix, named)?.map(|_| named).filter(|_| named != self.lease),
+            None if leads => first(ledger, &self.prefix, self.lease)?,
+            None => None,
         };
         if self.successor.is_some() && next.is_none() {
             return Ok(StepDownOutcome::NoSuccessor);
         }
-        ledger.delete(&line[at].key)?;
+        ledger.delete(&own.key)?;
         if leads {
             seat(ledger, &self.prefix, next)?;
         }
@@ -310,11 +323,12 @@ impl FillVacancy {
     }
 
     pub(crate) fn apply<L: Ledger>(&self, ledger: &mut L) -> Result<(), L::Fault> {
-        let Ranking { line, term, .. } = Ranking::of(&self.prefix, &ledger.range(&self.prefix)?);
-        match line.first() {
-            Some(next) if term.is_none() => seat(ledger, &self.prefix, Some(next.lease)),
-            Some(_) | None => Ok(()),
+        if leader(ledger, &self.prefix)?.is_none()
+            && let Some(next) = first(ledger, &self.prefix, LeaseId::NONE)?
+        {
+            seat(ledger, &self.prefix, Some(next))?;
         }
+        Ok(())
     }
 }
 
@@ -364,13 +378,13 @@ impl Announce {
 
     pub(crate) fn apply<L: Ledger>(&self, ledger: &mut L) -> Result<AnnounceOutcome, L::Fault> {
         let prefix = election_led(&self.leadership).unwrap_or_default();
-        let Ranking { line, term, .. } = Ranking::of(&prefix, &ledger.range(&prefix)?);
-        let Some(leader) = line.first().filter(|_| term == Some(self.term)) else {
+        let (leader, term) = leader(ledger, &prefix)?.unzip();
+        let Some(leader) = leader.filter(|_| term == Some(self.term)) else {
             return Ok(AnnounceOutcome::NotLeader { term });
         };
         let priority = Candidate::read(&leader.value).priority;
         let value = Candidate { priority, ..Candidate::read(&self.value) }.write();
-        let leader = write(ledger, Some(leader), leader.key.clone(), value, leader.lease)?;
+        let leader = write(ledger, Some(&leader), leader.key.clone(), value, leader.lease)?;
         Ok(AnnounceOutcome::Announced { leader })
     }
 }

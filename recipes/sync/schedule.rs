@@ -2,13 +2,14 @@
 //!
 //! ```text
 //! /<namespace>/schedules/<name>              the schedule with its next time: JSON
-//! /_timers/<namespace>/schedules/<name>      {"until_ms":1797562800000}, that time, where the leader finds it
+//! /_timers/<namespace>/schedules/<name>      {"until_ms":1797562800000,"queue":"jobs"}, where the leader finds it
 //! ```
 //!
 //! - Recipes have no clock. The leader proposes that the schedule was due at a time, and names its next time. The
 //!   command has an effect only if the time is the recorded one, so each time comes once, even if the leader changes.
 //! - At most one message is open. While the last one is in the queue or on loan, further ones are skipped and counted.
-//! - Only a client that may send to the queue can write the schedule. The queue is in the same namespace.
+//! - Only a client that may send to the queue can set the schedule. The queue is in the same namespace. Other clients can
+//!   rewrite the schedule but not its timer, so a schedule stops if it names another queue than its timer.
 
 use bytes::Bytes;
 use model::{KeyRange, KeyValue, LeaseId, wire};
@@ -16,7 +17,7 @@ use serde::{Deserialize, Serialize};
 
 use super::keys::below;
 use super::work_queue::{ID_BYTES, id};
-use crate::config::{Wait, timer_key};
+use crate::config::timer_key;
 use crate::invalid::{Invalid, check_key};
 use crate::{Ledger, RecordBound};
 
@@ -39,6 +40,15 @@ pub struct Schedule {
     pub skipped: u64,
     /// The id of the last message.
     pub message: Option<String>,
+}
+
+/// The timer of an active schedule.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ScheduleTimer {
+    /// Its next time in milliseconds since 1970.
+    pub until_ms: u64,
+    /// The queue to which the client that set the schedule could send.
+    queue: String,
 }
 
 /// Definition of a schedule.
@@ -105,6 +115,18 @@ impl Schedule {
     }
 }
 
+impl ScheduleTimer {
+    /// The timer in the value of its key; `None` for foreign values.
+    #[must_use]
+    pub fn read(value: &[u8]) -> Option<Self> {
+        RecordBound::SMALL.read(value)
+    }
+
+    fn write(&self) -> Bytes {
+        serde_json::to_vec(self).expect("a timer is a number and a text").into()
+    }
+}
+
 /// Prefix of the keys of all queues in the schedule's namespace; `None` if its key is invalid.
 fn queues(schedule: &[u8]) -> Option<String> {
     let (folder, name) = std::str::from_utf8(schedule).ok()?.rsplit_once('/')?;
@@ -127,14 +149,16 @@ fn timer<L: Ledger>(ledger: &mut L, key: &[u8]) -> Result<Option<KeyValue>, L::F
     ledger.as_member(|ledger| ledger.get(&timer_key(key)))
 }
 
-/// Makes the timer, which was `before`, run until `next_ms`.
+/// Makes the timer, which was `before`, run until the next time of `schedule`.
 fn set_timer<L: Ledger>(
     ledger: &mut L,
     key: &[u8],
     before: Option<&KeyValue>,
-    next_ms: Option<u64>,
+    schedule: Option<&Schedule>,
 ) -> Result<(), L::Fault> {
-    let wanted = next_ms.map(|next_ms| Wait::UntilMs(next_ms).write());
+    let wanted = schedule.and_then(|schedule| {
+        Some(ScheduleTimer { until_ms: schedule.next_at_ms?, queue: schedule.queue.clone() }.write())
+    });
     if wanted.as_ref() == before.map(|kv| &kv.value) {
         return Ok(());
     }
@@ -176,7 +200,7 @@ impl SetSchedule {
         if known.as_ref() != Some(&schedule) {
             ledger.put(self.key.clone(), schedule.write(), LeaseId::NONE)?;
         }
-        set_timer(ledger, &self.key, timer.as_ref(), next_at_ms)?;
+        set_timer(ledger, &self.key, timer.as_ref(), Some(&schedule))?;
         Ok(ScheduleOutcome { schedule: Some(schedule), is_new: known.is_none() })
     }
 }
@@ -201,9 +225,11 @@ impl Tick {
     pub(crate) fn apply<L: Ledger>(&self, ledger: &mut L) -> Result<ScheduleOutcome, L::Fault> {
         let timer = timer(ledger, &self.key)?;
         let known = ledger.get(&self.key)?.and_then(|kv| Schedule::read(&kv.value));
+        let permitted = timer.as_ref().and_then(|kv| ScheduleTimer::read(&kv.value));
+        let known = known.filter(|schedule| permitted.is_some_and(|timer| timer.queue == schedule.queue));
         let found = known.and_then(|schedule| Some((messages(&self.key, &schedule.queue)?, schedule)));
         let Some((messages, mut schedule)) = found else {
-            // Another client has deleted the schedule or written a foreign value.
+            // Another client has deleted the schedule, or written a foreign value or another queue.
             set_timer(ledger, &self.key, timer.as_ref(), None)?;
             return Ok(ScheduleOutcome { schedule: None, is_new: false });
         };
@@ -222,7 +248,7 @@ impl Tick {
             }
             ledger.put(self.key.clone(), schedule.write(), LeaseId::NONE)?;
         }
-        set_timer(ledger, &self.key, timer.as_ref(), schedule.next_at_ms)?;
+        set_timer(ledger, &self.key, timer.as_ref(), Some(&schedule))?;
         Ok(ScheduleOutcome { schedule: Some(schedule), is_new: false })
     }
 }

@@ -1,60 +1,39 @@
-//! The next leaders of priority elections when sessions end: in each, the candidate with the highest priority that
-//! stays; among equals, the oldest.
+//! The order of succession in a priority election: the highest priority first; among equals, the oldest.
 //!
-//! A session can lead very many elections, and the keys of one can lie among those of another. So one pass over the
-//! keys finds the next leaders of all.
+//! The index of contenders has the priorities. So one pass over memory finds the order, and no key is read.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use model::{KeyValue, LeaseId, Revision};
+use model::{LeaseId, Revision};
 
-use super::priority_election::{CANDIDATES, Candidate, election_led};
-use crate::contender_key;
+use crate::Queue;
 
-/// The next leaders by the prefixes of the elections' keys.
-#[derive(Debug)]
-pub struct Succession(BTreeMap<Bytes, Option<Successor>>);
+/// Position of a candidate in the order of succession: its priority, its age and its key.
+pub(super) type Position<'k> = (Reverse<i32>, Revision, &'k [u8]);
 
-/// Priority and age of a candidate, and its session.
-type Successor = ((Reverse<i32>, Revision), LeaseId);
+/// The positions of the candidates in `line`, the oldest first. `line` has the contenders below `folder`.
+pub(super) fn positions<'l>(line: &'l Queue, folder: &'l Bytes) -> impl Iterator<Item = Position<'l>> {
+    line.iter().filter_map(|one| {
+        let position = (Reverse(one.priority?), one.create_revision, &one.key[..]);
+        // The keys of another election can lie among these.
+        one.key[folder.len()..].iter().all(u8::is_ascii_hexdigit).then_some(position)
+    })
+}
 
-impl Succession {
-    /// For the elections whose leaderships are among `keys`. None has a next leader yet.
-    pub fn of<'k>(keys: impl IntoIterator<Item = &'k Bytes>) -> Self {
-        Self(keys.into_iter().filter_map(election_led).map(|election| (election, None)).collect())
-    }
-
-    /// Prefixes of all keys that decide, in byte order. None begins with another.
-    #[must_use]
-    pub fn prefixes(&self) -> Vec<Bytes> {
-        let mut prefixes: Vec<Bytes> = Vec::new();
-        for election in self.0.keys() {
-            if !prefixes.last().is_some_and(|outer| election.starts_with(outer)) {
-                prefixes.push(election.clone());
-            }
-        }
-        prefixes
-    }
-
-    /// Considers a key. Those of one election must ascend; those of sessions that end do not count.
-    pub fn consider(&mut self, kv: &KeyValue) {
-        let folder = kv.key.iter().rposition(|byte| *byte == b'/').map_or(&[][..], |slash| &kv.key[..=slash]);
-        if let Some(next) = folder.strip_suffix(CANDIDATES).and_then(|election| self.0.get_mut(election))
-            && kv.lease.is_some()
-            && contender_key(folder, kv.lease) == kv.key
+/// The session of the first candidate in the order of succession that `stays`. `line` has the contenders below `folder`.
+pub fn successor(line: &Queue, folder: &Bytes, stays: impl Fn(LeaseId) -> bool) -> Option<LeaseId> {
+    let session = |key: &[u8]| {
+        let id = u64::from_str_radix(std::str::from_utf8(&key[folder.len()..]).ok()?, 16).ok()?;
+        Some(LeaseId::new(id.cast_signed()))
+    };
+    let mut first: Option<(Position<'_>, LeaseId)> = None;
+    for position in positions(line, folder) {
+        if first.is_none_or(|(first, _)| position < first)
+            && let Some(lease) = session(position.2).filter(|lease| stays(*lease))
         {
-            let order = (Reverse(Candidate::read(&kv.value).priority), kv.create_revision);
-            if next.is_none_or(|(first, _)| order < first) {
-                *next = Some((order, kv.lease));
-            }
+            first = Some((position, lease));
         }
     }
-
-    /// The next leader, if `key` is one of the leaderships and a candidate stays.
-    #[must_use]
-    pub fn next_leader(&self, key: &Bytes) -> Option<LeaseId> {
-        self.0.get(&election_led(key)?)?.map(|(_, lease)| lease)
-    }
+    first.map(|(_, lease)| lease)
 }

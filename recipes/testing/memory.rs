@@ -9,7 +9,7 @@ use std::convert::Infallible;
 use bytes::Bytes;
 use model::{KeyRange, KeyValue, LeaseId, Revision};
 
-use crate::sync::{Succession, leadership};
+use crate::sync::{candidates_for, leadership, successor};
 use crate::{Command, Ledger, Outcome, Queue, Recipe, apply};
 
 /// Keys and leases in memory. Two stores are equal when their replicated parts are.
@@ -103,12 +103,15 @@ impl MemoryLedger {
         if self.leases.remove(&lease).is_none() {
             return;
         }
-        let (ended, others): (Vec<_>, Vec<_>) = self.keys.values().partition(|kv| kv.lease == lease);
-        let ended: Vec<Bytes> = ended.into_iter().map(|kv| kv.key.clone()).collect();
-        let mut succession = Succession::of(&ended);
-        others.into_iter().for_each(|kv| succession.consider(kv));
-        for key in ended {
-            let Ok(()) = match succession.next_leader(&key) {
+        let ended: Vec<Bytes> = self.keys.values().filter(|kv| kv.lease == lease).map(|kv| kv.key.clone()).collect();
+        let next_leader = |key: &Bytes| {
+            let folder = candidates_for(key)?;
+            let Ok(line) = self.contenders(&folder);
+            successor(line, &folder, |other| other != lease)
+        };
+        let next: Vec<Option<LeaseId>> = ended.iter().map(next_leader).collect();
+        for (key, next) in ended.into_iter().zip(next) {
+            let Ok(()) = match next {
                 Some(successor) => self.put(key, leadership(successor, 0), successor),
                 None => self.delete(&key),
             };

@@ -73,7 +73,7 @@ pub fn claim(store: &mut MemoryLedger, claim: &Claim) -> ClaimOutcome {
 /// Does the same as [`GiveUp`], except for single holds.
 pub fn give_up(store: &mut MemoryLedger, give_up: &GiveUp) -> GiveUpOutcome {
     let Some(kv) = read(store, &give_up.record) else { return GiveUpOutcome::NotHeld };
-    let record = ClaimRecord::read(&kv.value);
+    let record = ClaimRecord::of(&kv);
     let first = record.keys.first().and_then(|key| read(store, key.as_bytes())).filter(|first| first.lease == kv.lease);
     let token = first.map_or(kv.create_revision, |first| first.create_revision);
     if give_up.extent == GiveUpExtent::IfUnseen && kv.version > 1 {

@@ -6,7 +6,8 @@ use std::sync::LazyLock;
 use std::thread::available_parallelism;
 
 use tokio::sync::Semaphore;
-use tokio::task::spawn_blocking;
+use tokio::task::{JoinError, spawn_blocking};
+use tokio_util::task::AbortOnDropHandle;
 
 /// Largest message in bytes that is converted in place. That takes a millisecond or two.
 const AT_ONCE_BYTES: usize = 256 * 1024;
@@ -24,14 +25,26 @@ pub async fn convert<T: Send + 'static>(bytes: usize, conversion: impl FnOnce() 
     if bytes <= AT_ONCE_BYTES {
         return conversion();
     }
-    let turn = TURNS.acquire().await.expect("the semaphore is never closed");
-    let converted = spawn_blocking(move || {
-        let converted = conversion();
-        drop(turn);
-        converted
-    });
-    match converted.await.map_err(tokio::task::JoinError::try_into_panic) {
-        Ok(converted) => converted,
+    in_own_task(async {
+        let turn = TURNS.acquire().await.expect("the semaphore is never closed");
+        let converted = spawn_blocking(move || {
+            let converted = conversion();
+            drop(turn);
+            converted
+        });
+        output_of(converted.await).await
+    })
+    .await
+}
+
+/// Runs work that waits for a turn. A client can stop the polls of its stream, and the stream must not keep the turn then.
+pub(crate) async fn in_own_task<T: Send + 'static>(work: impl Future<Output = T> + Send + 'static) -> T {
+    output_of(AbortOnDropHandle::new(tokio::spawn(work)).await).await
+}
+
+async fn output_of<T>(ended: Result<T, JoinError>) -> T {
+    match ended.map_err(JoinError::try_into_panic) {
+        Ok(output) => output,
         Err(Ok(panic)) => resume_unwind(panic),
         // The runtime is shutting down.
         Err(Err(_cancelled)) => std::future::pending().await,
@@ -49,5 +62,14 @@ mod tests {
         let here = current().id();
         assert_eq!(convert(AT_ONCE_BYTES, || current().id()).await, here);
         assert_ne!(convert(AT_ONCE_BYTES + 1, || current().id()).await, here);
+    }
+
+    #[tokio::test]
+    async fn a_conversion_that_nobody_polls_keeps_no_turn() {
+        let mut stopped: Vec<_> = (0..1000).map(|_| Box::pin(convert(usize::MAX, || ()))).collect();
+        for conversion in &mut stopped {
+            let _ = futures::poll!(conversion);
+        }
+        convert(usize::MAX, || ()).await;
     }
 }

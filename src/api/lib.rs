@@ -46,7 +46,7 @@ pub use access::{Names, RefusedPage, authority};
 pub use audit::{Audit, AuditPlace, AuditScope};
 pub use auth::{AccessTokens, Callers, ClientCertificate, Credentials, ScopeKind, Secured, TokenGrant};
 pub use connection::admission::Allowance;
-pub use connection::request_memory::{ARRIVAL_DEADLINE, RequestMemoryExceeded};
+pub use connection::request_memory::{ARRIVAL_DEADLINE, RequestMemoryExceeded, whole_body};
 pub use conversions::convert;
 pub use draining::{Draining, end_of};
 pub use metrics::{OTHER_ROUTE, OpenStream, RequestRecord, Requests};

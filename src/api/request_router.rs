@@ -29,7 +29,7 @@ use crate::connection::response_memory::{LIMIT_REACHED, Sending};
 use crate::connection::unread_body;
 use crate::error::too_many_requests;
 use crate::frame::{Inbound, Outbound};
-use crate::grpc::{Services, settle_encoding, with_reason};
+use crate::grpc::{Inflater, Services, settle_encoding, with_reason};
 use crate::ops;
 use crate::options::Options;
 use crate::served_apis::ServedApis;
@@ -113,6 +113,7 @@ impl Service<Request<Incoming>> for RequestRouter {
             routes.call_grpc(
                 request,
                 active_request.as_ref().and_then(|active_request| active_request.share_of_messages(request_memory)),
+                request_memory,
             )
         } else if active_request.is_some() || is_probe {
             routes.call_http(request, self.apis, request_memory)
@@ -126,18 +127,29 @@ impl Service<Request<Incoming>> for RequestRouter {
 impl Routes {
     /// Answers a gRPC call. `share` is the memory for its incomplete messages; `None` if the address has too many
     /// requests.
-    fn call_grpc(&self, mut request: Request<Incoming>, share: Option<MemoryShare>) -> Pending {
+    fn call_grpc(&self, mut request: Request<Incoming>, share: Option<MemoryShare>, memory: &RequestMemory) -> Pending {
         let Traffic { received, sent } = &self.traffic;
         let path = request.uri().path().to_owned();
         let admitted = if is_one_too_many(&path, request.extensions_mut()) {
             Err(too_many_requests())
         } else {
-            settle_encoding(request.headers_mut()).and_then(|()| share.ok_or_else(too_many_requests))
+            settle_encoding(request.headers_mut())
+                .and_then(|is_gzip| Ok((share.ok_or_else(too_many_requests)?, is_gzip)))
+        };
+        let inbound = |body, share| {
+            Inbound::new(Either::Left(body), &path, self.message_bytes_max, received.clone(), Some(share))
         };
         let response = match admitted {
-            Ok(share) => self.grpc.call(request.map(|body| {
-                Inbound::new(Either::Left(body), &path, self.message_bytes_max, received.clone(), Some(share))
-            })),
+            Ok((share, false)) => self.grpc.call(request.map(|body| inbound(body, share))),
+            Ok((share, true)) => {
+                let inflater = Inflater::new(memory.share());
+                let response = self.grpc.call(request.map(|body| inbound(body, share).inflating(inflater.clone())));
+                Box::pin(async move {
+                    // The inflated request counts until the service has answered.
+                    let _counted = inflater;
+                    response.await
+                })
+            }
             Err(refused) => Box::pin(std::future::ready(Ok(refused.into_http()))),
         };
         Pending::Grpc { path, response, sent: sent.clone() }
@@ -155,6 +167,9 @@ impl Routes {
     fn call_http(&self, mut request: Request<Incoming>, apis: ServedApis, request_memory: &RequestMemory) -> Pending {
         if let Some(uri) = with_one_slash(request.uri()) {
             *request.uri_mut() = uri;
+        }
+        if request.uri().path().starts_with("/v3") {
+            request.extensions_mut().insert(request_memory.clone());
         }
         Pending::Http(match apis {
             ServedApis::Everything | ServedApis::Http => {

@@ -2,17 +2,20 @@
 //!
 //! One write can wake thousands of them, and each renders its own answer. Together they would occupy the threads for many seconds, and all
 //! other requests would wait. So they pause after each slice of work, and the member serves other clients meanwhile.
+//!
+//! A pause cannot interrupt one long step. Stored data decide how long a step is, and tenants write these data. So the steps of an authenticated
+//! user's requests run beside the other tasks, and so do the first steps of its streams.
 
-use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::pin::pin;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
 use axum::body::{Body, HttpBody};
 use axum::response::Response;
 use futures::StreamExt;
+use node::{WeakMap, beside_other_tasks};
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{Instant, sleep};
@@ -29,9 +32,12 @@ const COSTLY_BYTES: u64 = 16 * 1024;
 /// Work for each KiB that a connection sends. The system may have to provide new memory for it.
 const SENT_KIB_WORK: Duration = Duration::from_micros(4);
 
+/// Time after its start in which a stream reads its snapshot or the history. Later steps are short, and too many to move each to another thread.
+const STREAM_START: Duration = Duration::from_secs(1);
+
 /// The pace of each user that has streams or waiting reads, over all APIs. Cheap to clone; all clones share the paces.
 #[derive(Clone, Debug, Default)]
-pub struct Paces(Arc<Mutex<BTreeMap<String, Weak<Pace>>>>);
+pub struct Paces(Arc<WeakMap<String, Pace>>);
 
 /// The recent work for one user.
 #[derive(Debug)]
@@ -42,28 +48,25 @@ pub struct Pace {
     pause: Semaphore,
     /// Its holder encodes a large message.
     large: Semaphore,
+    /// Whether the user is authenticated.
+    has_name: bool,
 }
 
 impl Paces {
     /// The pace of a user.
     #[must_use]
     pub fn of(&self, user: &str) -> Arc<Pace> {
-        let mut paces = self.0.lock();
-        if let Some(pace) = paces.get(user).and_then(Weak::upgrade) {
-            return pace;
-        }
-        paces.retain(|_, pace| pace.strong_count() > 0);
-        let work = Mutex::new((Duration::ZERO, Instant::now()));
-        let pace = Arc::new(Pace { work, pause: Semaphore::new(1), large: Semaphore::new(1) });
-        paces.insert(user.to_owned(), Arc::downgrade(&pace));
-        pace
+        self.0.get_or_create(user, || {
+            let work = Mutex::new((Duration::ZERO, Instant::now()));
+            Arc::new(Pace { work, pause: Semaphore::new(1), large: Semaphore::new(1), has_name: !user.is_empty() })
+        })
     }
 }
 
 impl Pace {
-    /// Runs a request that waits. Such requests of a user work one at a time, because each can move its work to another thread.
+    /// Runs a request that waits, or that may take long. Such requests of a user work one at a time, because each can move its work to another thread.
     pub async fn run(&self, request: impl Future<Output = Response>) -> Response {
-        let response = self.drive(request, true).await;
+        let response = self.drive(request, || true).await;
         self.announce_sending(response.body().size_hint().lower()).await;
         response
     }
@@ -99,13 +102,18 @@ impl Pace {
     }
 
     /// Runs a future. Each of its polls counts as work, and waits for a pause that is due.
-    async fn drive<T>(&self, future: impl Future<Output = T>, is_exclusive: bool) -> T {
+    async fn drive<T>(&self, future: impl Future<Output = T>, is_exclusive: impl Fn() -> bool) -> T {
         let mut future = pin!(future);
         loop {
+            let is_exclusive = is_exclusive();
             let turn = if is_exclusive || self.pause_due().is_some() { self.turn().await } else { None };
             let turn = turn.filter(|_| is_exclusive);
             let begun = Instant::now();
-            let polled = futures::poll!(&mut future);
+            let polled = poll_fn(|context| {
+                let mut poll = || future.as_mut().poll(context);
+                Poll::Ready(if is_exclusive && self.has_name { beside_other_tasks(poll) } else { poll() })
+            })
+            .await;
             self.count(begun, Instant::now());
             drop(turn);
             if let Poll::Ready(output) = polled {
@@ -119,11 +127,12 @@ impl Pace {
 
     /// The same response, with each frame of its body as work.
     pub fn stream(self: Arc<Self>, response: Response) -> Response {
+        let started_at = Instant::now() + STREAM_START;
         response.map(|body| {
             Body::from_stream(futures::stream::unfold(
                 (self, body.into_data_stream()),
-                |(pace, mut frames)| async move {
-                    let frame = pace.drive(frames.next(), false).await?;
+                move |(pace, mut frames)| async move {
+                    let frame = pace.drive(frames.next(), || pace.has_name && Instant::now() < started_at).await?;
                     pace.announce_sending(frame.as_ref().map_or(0, |bytes| bytes.len() as u64)).await;
                     Some((frame, (pace, frames)))
                 },
@@ -166,11 +175,11 @@ mod tests {
         let (paces, begun) = (Paces::default(), Instant::now());
         let busy = paces.of("busy");
         busy.count(begun, begun + SLICE / 2);
-        assert_eq!(paces.of("busy").drive(async { 7 }, true).now_or_never(), Some(7));
+        assert_eq!(paces.of("busy").drive(async { 7 }, || true).now_or_never(), Some(7));
         busy.count(begun, begun + SLICE);
-        assert_eq!(paces.of("busy").drive(async { 7 }, true).now_or_never(), None);
-        assert_eq!(paces.of("other").drive(async { 7 }, true).now_or_never(), Some(7));
-        futures::future::join_all((0..1000).map(|_| busy.drive(async {}, true))).await;
+        assert_eq!(paces.of("busy").drive(async { 7 }, || true).now_or_never(), None);
+        assert_eq!(paces.of("other").drive(async { 7 }, || true).now_or_never(), Some(7));
+        futures::future::join_all((0..1000).map(|_| busy.drive(async {}, || true))).await;
         assert!(begun.elapsed() >= SLICE / WORK_PER_PAUSE && begun.elapsed() < SLICE, "one pause for all");
     }
 
@@ -191,6 +200,17 @@ mod tests {
         }
     }
 
+    #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+    async fn other_tasks_run_during_a_long_step_of_a_user() {
+        let request = async {
+            let (done, is_done) = std::sync::mpsc::channel();
+            tokio::spawn(async move { done.send(()) });
+            is_done.recv_timeout(Duration::from_secs(60)).expect("the other task runs");
+            Response::default()
+        };
+        tokio::spawn(async { Paces::default().of("tenant").run(request).await }).await.unwrap();
+    }
+
     #[tokio::test(start_paused = true)]
     async fn work_with_long_gaps_needs_no_pause() {
         let (pace, begun) = (Paces::default().of("light"), Instant::now());
@@ -198,6 +218,6 @@ mod tests {
             pace.count(at, at + SLICE / 2);
         }
         assert_eq!(pace.pause_due(), None);
-        pace.drive(sleep(SLICE), true).await;
+        pace.drive(sleep(SLICE), || true).await;
     }
 }

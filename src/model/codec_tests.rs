@@ -151,7 +151,11 @@ fn proposal() -> impl Strategy<Value = Proposal> {
         delete().prop_map(Command::Delete),
         txn().prop_map(Command::Txn),
         any::<i64>().prop_map(|n| Command::Compact { revision: Revision::new(n) }),
-        any::<[i64; 2]>().prop_map(|[id, ttl]| Command::LeaseGrant { id: LeaseId::new(id), ttl }),
+        any::<(i64, i64, bool)>().prop_map(|(id, ttl, is_chosen)| Command::LeaseGrant {
+            id: LeaseId::new(id),
+            ttl,
+            is_chosen
+        }),
         any::<[i64; 2]>().prop_map(|[id, ttl]| Command::LeaseTtl { id: LeaseId::new(id), ttl }),
         any::<i64>().prop_map(|id| Command::LeaseRevoke { id: LeaseId::new(id) }),
         any::<[i64; 2]>()
@@ -272,7 +276,7 @@ fn a_release_is_recognised_without_decoding() {
         }
         assert!(Proposal::is_release(&of(user, Command::Recipe(vec![3].into())), is_three));
         assert!(!Proposal::is_release(&of(user, Command::Recipe(vec![4].into())), is_three));
-        let grant = of(user, Command::LeaseGrant { id: LeaseId::new(6), ttl: 6 });
+        let grant = of(user, Command::LeaseGrant { id: LeaseId::new(6), ttl: 6, is_chosen: false });
         assert!(!Proposal::is_release(&grant, |_| true));
     }
 }

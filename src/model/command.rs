@@ -25,12 +25,14 @@ pub enum Command {
         /// The revision that stays readable.
         revision: Revision,
     },
-    /// Create a lease. The proposer chose its id and TTL.
+    /// Create a lease.
     LeaseGrant {
         /// Non-zero.
         id: LeaseId,
         /// Seconds to live.
         ttl: i64,
+        /// Whether a client chose the id. Then it can be the id of an ended lease.
+        is_chosen: bool,
     },
     /// Change a lease's TTL and start its time again.
     LeaseTtl {

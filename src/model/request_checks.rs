@@ -154,8 +154,8 @@ impl<'a> Writes<'a> {
                 // transactions may not.
                 let mut inner = Self::of_branch(&txn.success)?;
                 inner.join(Self::of_branch(&txn.failure)?);
-                let puts_again = inner.puts.iter().any(|key| writes.puts.contains(*key) || writes.deletes_key(key));
-                if puts_again || inner.deletes_one_of(&writes.puts) {
+                let puts_again = !inner.puts.is_disjoint(&writes.puts);
+                if puts_again || writes.deletes_one_of(&inner.puts) || inner.deletes_one_of(&writes.puts) {
                     return Err(Rejection::DuplicateKey);
                 }
                 writes.join(inner);
@@ -171,7 +171,11 @@ impl<'a> Writes<'a> {
         Ok(writes)
     }
 
-    fn join(&mut self, other: Self) {
+    /// Adds the fewer writes to the more. Otherwise each level of a nested transaction would insert all keys again.
+    fn join(&mut self, mut other: Self) {
+        if other.puts.len() + other.deletes.len() > self.puts.len() + self.deletes.len() {
+            std::mem::swap(self, &mut other);
+        }
         self.puts.extend(other.puts);
         self.deletes.extend(other.deletes);
         self.wide_deletes.extend(other.wide_deletes);
@@ -184,7 +188,7 @@ impl<'a> Writes<'a> {
     fn deletes_one_of(&self, puts: &BTreeSet<&Bytes>) -> bool {
         let has_put =
             |range: &&KeyRange| puts.range::<Bytes, _>(range.start()..).next().is_some_and(|key| range.contains(key));
-        self.deletes.iter().any(|key| puts.contains(*key)) || self.wide_deletes.iter().any(has_put)
+        !self.deletes.is_disjoint(puts) || self.wide_deletes.iter().any(has_put)
     }
 }
 

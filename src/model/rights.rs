@@ -7,8 +7,8 @@ use bytes::Bytes;
 
 use crate::{KeyRange, KeySet, Op, Rejection, TxnRequest};
 
-/// A right to keys. Users of the auth store have the first two; the others come with access tokens and apply to
-/// recipes. The numbers are part of the log's format.
+/// A right to keys. Roles of the auth store grant the first two. The others apply to recipes, and come with access tokens
+/// or with the right to write the report of a configuration's client. The numbers are part of the log's format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Right {
     /// Read keys.
@@ -103,6 +103,12 @@ impl Rights {
     #[must_use]
     pub const fn is_all(&self) -> bool {
         self.is_root
+    }
+
+    /// Whether this right was granted for any key.
+    #[must_use]
+    pub fn has_granted(&self, right: Right) -> bool {
+        self.keys[right as usize] != KeySet::empty()
     }
 
     /// Checks a right to every key of a range.

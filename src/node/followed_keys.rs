@@ -1,7 +1,9 @@
 //! Limit on the keys that this member keeps in memory for the streams and the waiting requests of one user. Without authentication, all clients
-//! are one user.
+//! are one user. The keys of a follower that requests share count for their namespace instead.
 
+use std::any::Any;
 use std::collections::BTreeMap;
+use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -21,11 +23,19 @@ pub(crate) const KEY_BYTES: usize = 200;
 pub(crate) struct FollowedKeys {
     users: Mutex<BTreeMap<String, MemoryBudget>>,
     long_reads: KeyedSemaphore,
+    /// The inboxes of the shared followers, by the prefixes of their keys.
+    shared: Mutex<BTreeMap<Bytes, Weak<dyn Any + Send + Sync>>>,
+    starts: KeyedSemaphore,
 }
 
 impl Default for FollowedKeys {
     fn default() -> Self {
-        Self { users: Mutex::default(), long_reads: KeyedSemaphore::new(1) }
+        Self {
+            users: Mutex::default(),
+            long_reads: KeyedSemaphore::new(1),
+            shared: Mutex::default(),
+            starts: KeyedSemaphore::new(1),
+        }
     }
 }
 
@@ -34,6 +44,29 @@ impl FollowedKeys {
     pub(crate) async fn turn(&self, user: &str) -> OwnedSemaphorePermit {
         let turns = self.long_reads.of(&Bytes::copy_from_slice(user.as_bytes()));
         turns.acquire_owned().await.expect("the semaphore is never closed")
+    }
+
+    /// Returns the inbox of the shared follower of a prefix, if there is one.
+    pub(crate) fn shared<T: Any + Send + Sync>(&self, prefix: &Bytes) -> Option<Arc<T>> {
+        self.shared.lock().get(prefix)?.upgrade()?.downcast().ok()
+    }
+
+    /// Waits until no other request starts the shared follower of a prefix.
+    pub(crate) async fn turn_to_share(&self, prefix: &Bytes) -> OwnedSemaphorePermit {
+        self.starts.of(prefix).acquire_owned().await.expect("the semaphore is never closed")
+    }
+
+    /// Registers the inbox of a shared follower.
+    pub(crate) fn share(&self, prefix: Bytes, inbox: Weak<dyn Any + Send + Sync>) {
+        self.shared.lock().insert(prefix, inbox);
+    }
+
+    /// Removes the inbox of a shared follower, unless another one has replaced it.
+    pub(crate) fn unshare(&self, prefix: &Bytes, inbox: &Weak<dyn Any + Send + Sync>) {
+        let mut shared = self.shared.lock();
+        if shared.get(prefix).is_some_and(|known| known.ptr_eq(inbox)) {
+            shared.remove(prefix);
+        }
     }
 
     /// Returns an empty reservation for one stream or request of a user.

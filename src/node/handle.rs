@@ -30,6 +30,7 @@ use crate::leases::keeper::KeeperHandle;
 use crate::leases::session_streams::OpenStreams;
 use crate::long_requests::{LongRequests, wait_for_store};
 use crate::maintenance::corruption::Comparison;
+use crate::memory_budget::MemoryReservation;
 use crate::metrics::Metrics;
 use crate::request_size::{self, ANSWER_BYTES_MAX, LARGE_KIB};
 use crate::traffic::Traffic;
@@ -277,9 +278,9 @@ impl Handle {
     ///
     /// See [`Error`].
     pub async fn txn(&self, identity: Identity, txn: TxnRequest) -> Result<TxnResponse, Error> {
-        txn.check(self.limits())?;
+        // This limit comes first, because it bounds the search for duplicate keys.
         request_size::admit_steps(&txn, self.limits(), || self.is_root(&identity))?;
-        request_size::admit_counts(&self.context().reader, &txn, || self.is_root(&identity))?;
+        txn.check(self.limits())?;
         self.context().metrics.txns.fetch_add(1, Ordering::Relaxed);
         if txn.is_read_only() {
             if !txn.is_serializable() {
@@ -361,6 +362,17 @@ impl Handle {
             reader.range_up_to(&range, bytes_max)
         };
         self.read_aside(identity, read).await
+    }
+
+    /// Counts memory that a stream or a request keeps for a user, together with the keys that the user follows.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::LimitReached`]: the user was above the limit before.
+    pub fn reserve_followed(&self, user: &str, bytes: usize) -> Result<MemoryReservation, Error> {
+        let mut memory = self.inner.followed_keys.reservation(user);
+        memory.grow(bytes).map_err(|_exceeded| Error::LimitReached("followed keys"))?;
+        Ok(memory)
     }
 
     /// Returns a stream of watchers with a queue of `capacity` messages.

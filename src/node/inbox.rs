@@ -71,7 +71,7 @@ impl FactReceiver {
     /// Nothing is lost when the future is dropped.
     pub(crate) async fn recv(&mut self) -> Option<Fact> {
         loop {
-            if self.missed.flag.swap(false, Ordering::AcqRel) {
+            if self.take_missed() {
                 return Some(Fact::Missed);
             }
             tokio::select! {
@@ -89,7 +89,7 @@ impl FactReceiver {
 
     /// Returns the next fact in the queue, if there is one.
     pub(crate) fn try_recv(&mut self) -> Option<Fact> {
-        if self.missed.flag.swap(false, Ordering::AcqRel) {
+        if self.take_missed() {
             return Some(Fact::Missed);
         }
         while let Ok(batch) = self.batches.try_recv() {
@@ -98,6 +98,17 @@ impl FactReceiver {
             }
         }
         None
+    }
+
+    /// Whether batches were missed. It then empties the inbox. A full inbox would miss the next batch while the receiver reads the state.
+    fn take_missed(&mut self) -> bool {
+        if !self.missed.flag.load(Ordering::Acquire) {
+            return false;
+        }
+        for _ in 0..self.batches.len() {
+            drop(self.batches.try_recv());
+        }
+        self.missed.flag.swap(false, Ordering::AcqRel)
     }
 
     /// Skips the batches up to `index`, because the receiver has read the state as of that index or later.
@@ -130,9 +141,9 @@ mod tests {
             sender.send(&batch(7));
         }
         assert!(matches!(receiver.recv().await, Some(Fact::Missed)));
-        for _ in 0..BATCHES_MAX {
-            assert!(matches!(receiver.recv().await, Some(Fact::Applied(_))));
-        }
+        // This batch arrives while the receiver reads the state.
+        sender.send(&batch(8));
+        assert!(matches!(receiver.recv().await, Some(Fact::Applied(next)) if next.applied.index == LogIndex::new(8)));
         drop(sender);
         assert!(receiver.recv().await.is_none());
     }

@@ -38,6 +38,7 @@ mod tasks;
 #[cfg(test)]
 mod testing;
 mod traffic;
+mod weak_map;
 
 pub use auth::auth_config::{AuthConfig, AuthConfigError, BcryptCost, JwtConfig, TokenKind};
 pub use auth::jwt_tokens::JwtKeyError;
@@ -88,5 +89,7 @@ pub use sub_handles::{
 };
 pub use traffic::{ClusterStep, ClusterTraffic, TRAFFIC_STEP, Traffic};
 pub use watch::{
-    Counters as WatchCounters, Filters, Refusal, Selection, WatchEvents, WatchMessage, WatchRequest, WatchStream,
+    Counters as WatchCounters, Filters, ReaderId, Refusal, Selection, WatchEvents, WatchMessage, WatchRequest,
+    WatchStream,
 };
+pub use weak_map::WeakMap;

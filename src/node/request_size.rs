@@ -28,12 +28,6 @@ pub(crate) const LARGE_KIB: i64 = 32 * 1024;
 /// Maximum memory of the answer to a range in bytes, for users other than root. Root may read as much as with etcd.
 pub(crate) const ANSWER_BYTES_MAX: usize = 256 * 1024 * 1024;
 
-/// Number of ranges that a transaction may count in any data. Each count reads up to 8 MiB at the edges of its range.
-const COUNTS_MAX: usize = if cfg!(test) { 2 } else { 32 };
-
-/// Size in KiB of the data in which a transaction may count any number of ranges.
-const COUNTED_KIB_MAX: i64 = if cfg!(test) { 10 } else { 250_000 };
-
 /// Maximum [steps] of a transaction of a user other than root, as a multiple of `--max-txn-ops`.
 const STEPS_PER_OPERATION: usize = 10;
 
@@ -42,50 +36,23 @@ const RANGE_STEPS: usize = 8;
 
 /// Refuses a transaction whose nested operations are too many.
 pub(crate) fn admit_steps(txn: &TxnRequest, limits: Limits, is_root: impl Fn() -> bool) -> Result<(), Rejection> {
-    let is_too_long = steps(txn) > limits.txn_ops_max.saturating_mul(STEPS_PER_OPERATION);
+    let steps_max = limits.txn_ops_max.saturating_mul(STEPS_PER_OPERATION);
+    // The checks before the execution read both branches.
+    let is_too_long = steps(txn, usize::max) > steps_max || steps(txn, usize::saturating_add) / 2 > steps_max;
     if is_too_long && !is_root() { Err(Rejection::TooManyOps) } else { Ok(()) }
 }
 
-/// The searches of the store for the conditions and the longer branch of a transaction.
-fn steps(txn: &TxnRequest) -> usize {
+/// The searches of the store for the conditions and the branches of a transaction. `of_branches` combines those of two branches.
+fn steps(txn: &TxnRequest, of_branches: fn(usize, usize) -> usize) -> usize {
     let of_range = |range: &KeyRange| if range.is_wide() { RANGE_STEPS } else { 1 };
     let of_operation = |op: &Op| match op {
         Op::Range(range) => of_range(&range.range),
         Op::Delete(delete) => of_range(&delete.range),
         Op::Put(_) => 1,
-        Op::Txn(txn) => steps(txn),
+        Op::Txn(txn) => steps(txn, of_branches),
     };
     let [success, failure] = [&txn.success, &txn.failure].map(|ops| ops.iter().map(of_operation).sum::<usize>());
-    txn.compares.iter().map(|compare| of_range(&compare.range)).sum::<usize>() + success.max(failure)
-}
-
-/// Refuses a transaction that counts many ranges among very much data. A range with a limit is counted too.
-pub(crate) fn admit_counts(reader: &Reader, txn: &TxnRequest, is_root: impl Fn() -> bool) -> Result<(), Rejection> {
-    let mut counted = Vec::new();
-    find_counts(txn, &mut counted);
-    if counted.len() <= COUNTS_MAX || is_root() {
-        return Ok(());
-    }
-    let start = counted.iter().map(|range| range.start()).min().cloned().unwrap_or_default();
-    let end_of = |range: &&KeyRange| if let KeyRange::Span { end, .. } = range { Some(end.clone()) } else { None };
-    let ends: Option<Vec<_>> = counted.iter().map(end_of).collect();
-    let all = match ends.and_then(|ends| ends.into_iter().max()) {
-        Some(end) => KeyRange::Span { start, end },
-        None => KeyRange::From(start),
-    };
-    if reader.size_within(&all).kib > COUNTED_KIB_MAX { Err(Rejection::RequestTooLarge) } else { Ok(()) }
-}
-
-fn find_counts<'t>(txn: &'t TxnRequest, counted: &mut Vec<&'t KeyRange>) {
-    for op in txn.success.iter().chain(&txn.failure) {
-        match op {
-            Op::Range(range) if range.range.is_wide() && (range.count_only || range.limit > 0) => {
-                counted.push(&range.range)
-            }
-            Op::Txn(txn) => find_counts(txn, counted),
-            Op::Range(_) | Op::Put(_) | Op::Delete(_) => {}
-        }
-    }
+    txn.compares.iter().map(|compare| of_range(&compare.range)).sum::<usize>() + of_branches(success, failure)
 }
 
 /// Refuses a write that would stop the others for too long. Returns the size of its ranges, or of the lease that it ends.
@@ -243,28 +210,12 @@ mod tests {
         assert!(admit(&ranges, false) && admit(&txn(vec![puts.clone(); 20]), false));
         let many = txn(vec![puts; 21]);
         assert!(!admit(&many, false) && admit(&many, true));
-    }
-
-    #[tokio::test]
-    async fn a_transaction_counts_few_ranges_among_large_values() {
-        let directory = tempfile::tempdir().unwrap();
-        let node = testing::start(directory.path().join("a")).await;
-        let handle = node.handle();
-        let admit = |ranges, is_root| {
-            let count = Op::Range(RangeRequest { count_only: true, ..RangeRequest::new(KeyRange::prefix("".into())) });
-            let inner = Op::Txn(TxnRequest { success: vec![count; ranges], ..TxnRequest::default() });
-            admit_counts(
-                &handle.context().reader,
-                &TxnRequest { failure: vec![inner], ..TxnRequest::default() },
-                || is_root,
-            )
+        let either = |txn: TxnRequest| {
+            let branch = vec![Op::Txn(txn)];
+            TxnRequest { compares: vec![], success: branch.clone(), failure: branch }
         };
-        assert!(admit(COUNTS_MAX + 1, false).is_ok());
-        handle.put(Identity::default(), put("large".to_owned(), &[b'v'; 16_000], LeaseId::NONE)).await.unwrap();
-        assert!(admit(COUNTS_MAX + 1, false).is_err());
-        assert!(admit(COUNTS_MAX, false).is_ok() && admit(COUNTS_MAX + 1, true).is_ok());
-        drop(handle);
-        node.stop().await.unwrap();
+        let two = either(ranges);
+        assert!(admit(&two, false) && !admit(&either(two), false), "all branches count too");
     }
 
     #[tokio::test]

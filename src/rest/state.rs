@@ -88,8 +88,12 @@ impl Rest {
     }
 
     /// Refuses requests for queues that have more keys together than members can follow.
-    pub(crate) fn check_lines<'a>(&self, lines: impl Iterator<Item = &'a Bytes>) -> Result<(), Problem> {
-        self.handle.locks().check_lines(lines).map_err(Problem::of_claims)
+    pub(crate) fn check_lines<'a>(
+        &self,
+        caller: &Identity,
+        lines: impl Iterator<Item = &'a Bytes>,
+    ) -> Result<(), Problem> {
+        self.handle.locks().check_lines(caller, lines).map_err(Problem::of_claims)
     }
 
     /// Waits for `answer`, unless the member stops before. Dropping `answer` cancels its operation.

@@ -273,6 +273,16 @@ mod tests {
     }
 
     #[test]
+    fn long_patterns_are_refused() {
+        let of =
+            |count: usize, length: usize| check(&json!({"allOf": vec![json!({"pattern": "a".repeat(length)}); count]}));
+        let too_long = Err(Refusal::from(LimitError::PatternLength));
+        assert_eq!(of(2, 4096), Ok(()));
+        assert_eq!(of(1, 4097), too_long);
+        assert_eq!(of(9, 4096), too_long);
+    }
+
+    #[test]
     fn patterns_have_a_bound_together() {
         let with_patterns = |count: usize, pattern: &str| {
             let by_pattern = (0..count).map(|at| (format!("{pattern}{at}"), json!(true)));

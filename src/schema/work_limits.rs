@@ -36,6 +36,12 @@ const COMPARISONS_MAX: usize = 2_000_000;
 /// Maximum number of patterns of a schema. Each takes long to compile.
 const PATTERNS_MAX: usize = 500;
 
+/// Maximum length of a pattern in bytes. The time to translate a pattern can grow with the square of its length.
+const PATTERN_LENGTH_MAX: usize = 4 * 1024;
+
+/// Maximum length of all patterns of a schema together, in bytes.
+const PATTERNS_LENGTH_MAX: usize = 32 * 1024;
+
 /// Maximum size of a compiled pattern in bytes.
 pub(crate) const PATTERN_BYTES_MAX: usize = 2 * 1024 * 1024;
 
@@ -107,6 +113,12 @@ pub(crate) enum LimitError {
     Repeats,
     #[error("a schema may have at most {} patterns", PATTERNS_MAX)]
     Patterns,
+    #[error(
+        "a pattern may have at most {} bytes, and all patterns together {}",
+        PATTERN_LENGTH_MAX,
+        PATTERNS_LENGTH_MAX
+    )]
+    PatternLength,
     #[error("the patterns of the schema are too large: a count such as {{1,9999}} multiplies the size of its pattern")]
     PatternBytes,
     #[error("the schema needs too much memory: its names are too long, or its keywords \"not\" are too large")]
@@ -271,6 +283,7 @@ pub(crate) fn wrapped(schema: Value) -> Result<(Value, Totals), LimitError> {
 pub(crate) struct Totals {
     subschemas: usize,
     pub(crate) patterns: usize,
+    patterns_length: usize,
     pattern_bytes: usize,
     path_bytes: usize,
     /// Costs of all subschemas, by the number that the keyword of each has.
@@ -331,6 +344,10 @@ impl Totals {
         }
         let mut states = 0;
         for pattern in patterns {
+            self.patterns_length += pattern.len();
+            if pattern.len() > PATTERN_LENGTH_MAX || self.patterns_length > PATTERNS_LENGTH_MAX {
+                return Err(LimitError::PatternLength);
+            }
             let bytes_max = PATTERNS_BYTES_MAX.saturating_sub(self.pattern_bytes).min(PATTERN_BYTES_MAX);
             let size = PatternSize::of(pattern, bytes_max).ok_or(LimitError::PatternBytes)?;
             self.pattern_bytes += size.bytes;

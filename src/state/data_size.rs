@@ -5,12 +5,24 @@ use std::ops::{Add, Sub};
 
 use model::{Event, EventKind, KeyValue};
 
+/// Length in bytes up to which a key costs no more than a value.
+const SHORT_KEY_BYTES: usize = 256;
+
+/// Number of bytes of a value that cost as much as each further byte of a key. Members compare a key often, and copy it into several indexes.
+const LONG_KEY_FACTOR: usize = 8;
+
+/// The size of a key with its value in bytes, as all limits for work count it: a long key counts several times.
+pub(crate) fn counted_bytes(kv: &KeyValue) -> usize {
+    kv.key.len() + kv.value.len() + kv.key.len().saturating_sub(SHORT_KEY_BYTES) * (LONG_KEY_FACTOR - 1)
+}
+
 /// An amount of keys with their values.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DataSize {
     /// Number of keys.
     pub keys: i64,
-    /// Sizes of the keys with their values in KiB. Each is rounded down, so most writes of existing keys change nothing.
+    /// Sizes of the keys with their values in KiB. A long key counts several times. Each size is rounded down, so most writes of existing
+    /// keys change nothing.
     pub kib: i64,
 }
 
@@ -30,12 +42,15 @@ impl DataSize {
         self.keys.wrapping_add(self.kib)
     }
 
-    pub(crate) fn of(kv: &KeyValue) -> Self {
-        Self { keys: 1, kib: ((kv.key.len() + kv.value.len()) / 1024) as i64 }
+    /// The size of one key with its value.
+    #[must_use]
+    pub fn of(kv: &KeyValue) -> Self {
+        Self { keys: 1, kib: (counted_bytes(kv) / 1024) as i64 }
     }
 
     /// The change of the live data by an event.
-    pub(crate) fn step(event: &Event) -> Self {
+    #[must_use]
+    pub fn step(event: &Event) -> Self {
         let after = if event.kind == EventKind::Put { Self::of(&event.kv) } else { Self::default() };
         after - event.previous.as_ref().map(Self::of).unwrap_or_default()
     }

@@ -5,7 +5,7 @@
 //! 00                                       magic:8 (= "quorate" 00)                              always there
 //! 01                                       head                                                  always there
 //! 02                                       membership, opaque                                    if there ever was one
-//! 10 lease:u64                             ttl:i64 remaining:i64 key_length:v key owner          a lease
+//! 10 lease:u64                             ttl:i64 remaining:i64 chosen key_length:v key owner   a lease
 //! 11 lease:u64 key                         kib:v, or nothing                                     key is attached to lease
 //! 12 name                                  value, opaque                                         a fact
 //! 13 name                                  tenant, see tenants.rs                                a namespace with a quota
@@ -20,6 +20,7 @@
 //!
 //! head      = level:u32 applied:u8 (0 or 1) term:u64 index:u64 revision:u64 compact_revision:u64 live_bytes:u64
 //! key       = the key with which the lease ends, or nothing
+//! chosen    = 01 if a client chose the id of the lease, else 00
 //! owner     = a user, or 00 and the subject of an access token, UTF-8; nothing for leases granted without one
 //! version   = mod_revision:v (mod_revision - create_revision):v version:v lease:v value
 //! event     = 00 key                                                                             a delete
@@ -189,13 +190,15 @@ pub(crate) struct LeaseRecord<'a> {
     /// The key with which it ends; empty if there is none.
     pub(crate) key: &'a [u8],
     pub(crate) owner: &'a str,
+    pub(crate) is_chosen: bool,
 }
 
 impl LeaseRecord<'_> {
     pub(crate) fn encode(self) -> Bytes {
-        let mut out = BytesMut::with_capacity(20 + self.key.len() + self.owner.len());
+        let mut out = BytesMut::with_capacity(21 + self.key.len() + self.owner.len());
         out.put_i64(self.ttl);
         out.put_i64(self.remaining);
+        out.put_u8(self.is_chosen.into());
         put_varint(&mut out, self.key.len() as u64);
         out.put_slice(self.key);
         out.put_slice(self.owner.as_bytes());
@@ -205,11 +208,12 @@ impl LeaseRecord<'_> {
 
 pub(crate) fn decode_lease<'a>(key: &[u8], record: &'a [u8]) -> Result<(LeaseId, LeaseRecord<'a>), Fault> {
     const DAMAGED: Fault = Fault::Damaged("lease");
-    let (mut numbers, mut rest) = record.split_at_checked(16).filter(|_| key.len() == 9).ok_or(DAMAGED)?;
+    let (mut numbers, mut rest) = record.split_at_checked(17).filter(|_| key.len() == 9).ok_or(DAMAGED)?;
     let length = usize::try_from(get_varint(&mut rest)?).map_err(|_| DAMAGED)?;
     let (own_key, owner) = rest.split_at_checked(length).ok_or(DAMAGED)?;
     let owner = std::str::from_utf8(owner).map_err(|_| DAMAGED)?;
-    let record = LeaseRecord { ttl: numbers.get_i64(), remaining: numbers.get_i64(), key: own_key, owner };
+    let (ttl, remaining, is_chosen) = (numbers.get_i64(), numbers.get_i64(), numbers.get_u8() != 0);
+    let record = LeaseRecord { ttl, remaining, key: own_key, owner, is_chosen };
     Ok((LeaseId::new((&key[1..]).get_i64()), record))
 }
 

@@ -27,12 +27,16 @@ use crate::matches::{Matches, selections};
 use crate::message::{Selection, Selections, WatchEvents, WatchMessage};
 use crate::queue::StreamQueue;
 use crate::recent_changes::{CHANGES_MAX, RecentChanges, size_of_change};
-use crate::scanned_memory::ScannedMemory;
+use crate::scan_queue::ScanQueue;
+use crate::scanned_memory::{ScannedMemory, ScanningStream};
 use crate::slab::{Key, Slab};
-use crate::watcher::{Position, Stream, WaitingWatchers, Watcher};
+use crate::watcher::{Position, Stream, Watcher};
 
 /// Maximum number of streams that one turn visits before the next batch.
 const VISITS_PER_TURN: usize = 64;
+
+/// Size of ranges in bytes from which on one turn, or one scan, takes no further ones. The index compares each of them with dozens of others.
+const RANGE_BYTES_MAX: usize = if cfg!(test) { 10_000 } else { 1 << 20 };
 
 /// Maximum number of missed revisions that the hub reads for all live watchers together.
 const MISSED_MAX: i64 = 64 * 1024;
@@ -40,8 +44,11 @@ const MISSED_MAX: i64 = 64 * 1024;
 /// Maximum number of times that the hub looks at a watcher to deliver a change at once. Beyond it, the watchers read the change later, in turns.
 const LOOKS_MAX: usize = if cfg!(test) { 16 } else { 1 << 18 };
 
+/// Number of looks after which the hub lets other tasks run before the next change.
+const LOOKS_PER_PAUSE: usize = if cfg!(test) { 64 } else { 1 << 16 };
+
 /// Number of bytes of a key whose comparison with a range costs as much as a look.
-const BYTES_PER_LOOK: usize = 128;
+pub(crate) const BYTES_PER_LOOK: usize = 128;
 
 /// Maximum number of recent events that one turn checks for watchers that are behind. This takes well below a millisecond.
 const CHECKS_PER_TURN: usize = 16 * 1024;
@@ -53,6 +60,10 @@ pub(crate) struct Engine {
     streams: Slab<Stream>,
     watchers: Slab<Watcher>,
     index: IntervalIndex<Key<Watcher>>,
+    /// Size of the ranges that this turn has added to the index, or removed from it.
+    indexed_bytes: usize,
+    /// Number of looks since the last pause.
+    looks: usize,
     recent: RecentChanges,
     /// The last revision that is known to exist; may be ahead of `recent` when changes were missed.
     known: Revision,
@@ -63,7 +74,7 @@ pub(crate) struct Engine {
     /// Streams with watchers that are behind. Their queues had space for a message at the last check.
     served: VecDeque<Key<Stream>>,
     /// Watchers that wait for a scan of the history.
-    remote: WaitingWatchers,
+    remote: ScanQueue,
     scanned_memory: ScannedMemory,
     /// Streams that requested progress.
     asking: Vec<Key<Stream>>,
@@ -80,12 +91,14 @@ impl Engine {
             streams: Slab::new(),
             watchers: Slab::new(),
             index: IntervalIndex::new(),
+            indexed_bytes: 0,
+            looks: 0,
             recent: RecentChanges::new(known.next(), CHANGES_MAX),
             known,
             missed_max: MISSED_MAX,
             to_visit: VecDeque::new(),
             served: VecDeque::new(),
-            remote: WaitingWatchers::new(),
+            remote: ScanQueue::default(),
             scanned_memory: ScannedMemory::default(),
             asking: Vec::new(),
             matches: Matches::new(),
@@ -94,13 +107,21 @@ impl Engine {
 
     /// Delivers a batch to the live watchers. If earlier changes were missed, the hub reads those of the batch from the history too, see
     /// [`missing_from`](Self::missing_from).
-    pub(crate) fn take_batch(&mut self, batch: &AppliedBatch) {
+    ///
+    /// Returns false if a pause is due. The caller then lets other tasks run, and calls again with the same batch.
+    #[must_use]
+    pub(crate) fn take_batch(&mut self, batch: &AppliedBatch) -> bool {
         self.known = self.known.max(batch.revision);
         for change in &batch.changes {
             if change.revision == self.recent.next() {
+                if self.looks >= LOOKS_PER_PAUSE {
+                    self.looks = 0;
+                    return false;
+                }
                 self.fan_out(change);
             }
         }
+        true
     }
 
     fn fan_out(&mut self, change: &Change) {
@@ -109,6 +130,7 @@ impl Engine {
         let mut looks = 0;
         for (place, event) in (0u32..).zip(change.events.iter()) {
             if looks > LOOKS_MAX {
+                self.looks += looks;
                 self.postpone(change);
                 return;
             }
@@ -119,6 +141,7 @@ impl Engine {
                 }
             });
         }
+        self.looks += looks;
         let bytes = size_of_change(change);
         let mut delivered = 0;
         for (key, selection) in selections(&mut matches, &change.events) {
@@ -181,9 +204,13 @@ impl Engine {
     /// Does all work except batches and reads, for a bounded time.
     pub(crate) fn take_turn(&mut self) {
         self.to_visit.extend(self.waker.take_streams());
+        self.indexed_bytes = 0;
         for _ in 0..VISITS_PER_TURN {
             let Some(queue) = self.to_visit.pop_front() else { break };
             self.visit(&queue);
+            if self.indexed_bytes >= RANGE_BYTES_MAX {
+                break;
+            }
         }
         self.serve(CHECKS_PER_TURN);
         self.answer_progress();
@@ -222,19 +249,24 @@ impl Engine {
         let Some(watcher) = self.watchers.get_mut(key) else { return };
         let Some(stream) = self.streams.get_mut(watcher.stream) else { return };
         match watcher.position {
-            Position::Live | Position::Compacted => {}
+            Position::Live => stream.live -= 1,
+            Position::Compacted => {}
             Position::Behind => _ = stream.behind.remove(&(watcher.next, key)),
             Position::Remote => {
-                self.remote.remove(&(watcher.next, key));
+                self.remote.remove(stream.reader.as_ref(), (watcher.next, key));
                 stream.reserved -= 1;
             }
             Position::Scanned => stream.reserved -= 1,
         }
         match position {
-            Position::Live | Position::Compacted => {}
+            Position::Live => stream.live += 1,
+            Position::Compacted => {}
             Position::Behind => _ = stream.behind.insert((next, key)),
             Position::Remote => {
-                self.remote.insert((next, key));
+                if stream.reserved == 0 {
+                    stream.reader = stream.queue.reader();
+                }
+                self.remote.insert(stream.reader.clone(), (next, key));
                 stream.reserved += 1;
             }
             Position::Scanned => stream.reserved += 1,

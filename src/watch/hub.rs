@@ -105,7 +105,9 @@ impl Hub {
                         return Ok(());
                     }
                     for batch in batches.drain(..) {
-                        self.take_batch(&batch);
+                        while !self.take_batch(&batch) {
+                            yield_now().await;
+                        }
                     }
                 }
                 () = self.waker.wait() => {}
@@ -115,13 +117,14 @@ impl Hub {
         }
     }
 
-    /// Delivers a batch. A large one takes so long that the other tasks of this thread go to another one meanwhile.
-    fn take_batch(&mut self, batch: &AppliedBatch) {
+    /// Delivers a batch. A large one takes so long that the other tasks of this thread go to another one meanwhile. Returns false if
+    /// the rest of the batch follows after a pause.
+    fn take_batch(&mut self, batch: &AppliedBatch) -> bool {
         let events: usize = batch.changes.iter().map(|change| change.events.len()).sum();
         if events > EVENTS_AT_ONCE && self.reads == Reads::OnThreads {
-            block_in_place(|| self.engine.take_batch(batch));
+            block_in_place(|| self.engine.take_batch(batch))
         } else {
-            self.engine.take_batch(batch);
+            self.engine.take_batch(batch)
         }
     }
 

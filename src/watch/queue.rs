@@ -18,6 +18,7 @@ use crate::message::WatchMessage;
 use crate::request::Request;
 use crate::scanned_memory::ScanningStream;
 use crate::slab::Key;
+use crate::stream::ReaderId;
 use crate::watcher::Stream;
 
 /// Maximum number of requests of one stream that wait for the hub.
@@ -40,8 +41,8 @@ pub(crate) struct StreamQueue {
 
 #[derive(Debug, Default)]
 struct State {
-    /// The name under which events from the history count.
-    reader: Option<Arc<str>>,
+    /// The reader for which events from the history count.
+    reader: Option<ReaderId>,
     requests: VecDeque<Request>,
     messages: VecDeque<Queued>,
     bytes: usize,
@@ -84,8 +85,8 @@ impl StreamQueue {
         })
     }
 
-    pub(crate) fn set_reader(&self, name: Arc<str>) {
-        self.state.lock().reader = Some(name);
+    pub(crate) fn set_reader(&self, reader: ReaderId) {
+        self.state.lock().reader = Some(reader);
     }
 
     /// Wakes the hub for this stream.
@@ -163,7 +164,7 @@ impl StreamQueue {
 }
 
 impl ScanningStream for StreamQueue {
-    fn reader(&self) -> Option<Arc<str>> {
+    fn reader(&self) -> Option<ReaderId> {
         self.state.lock().reader.clone()
     }
 

@@ -1,10 +1,10 @@
 //! Reads from the history. They run on a thread that may block, and own all data that they need. So the hub serves all other watchers meanwhile.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use model::{Change, KeyRange, Revision};
 
+use crate::engine::BYTES_PER_LOOK;
 use crate::history::{History, HistoryError};
 use crate::interval::IntervalIndex;
 use crate::message::{Places, Selection};
@@ -18,6 +18,9 @@ const BYTES_MAX: usize = 1 << 20;
 
 /// Size in bytes at which a read ends, with the previous versions. They can be much larger than the changes.
 const WITH_PREVIOUS_BYTES_MAX: usize = 4 * BYTES_MAX;
+
+/// Maximum number of times that a scan looks at a target for one change. Beyond it, the scan serves fewer targets.
+const LOOKS_MAX: usize = if cfg!(test) { 16 } else { 1 << 22 };
 
 /// One read from the history for many watchers that are about equally far behind.
 #[derive(Debug)]
@@ -49,6 +52,8 @@ pub(crate) struct Scanned {
 pub(crate) enum Finding {
     /// The watcher's next events were compacted; this is the compact revision.
     Compacted(Revision),
+    /// The scan had too much work. The watcher needs another one.
+    Postponed,
     /// The matching events, possibly none, and the bytes of memory that they take.
     Events { selections: Vec<Selection>, bytes: usize },
 }
@@ -78,8 +83,8 @@ impl Scan {
             return Ok(Scanned { revision, next: compacted, bytes: 0, findings });
         };
         let mut changes = history.changes(from, BYTES_MAX)?;
-        let index = self.index(compacted);
-        complete(&mut changes, |change| self.look_at(history, &index, change, &mut findings))?;
+        let mut index = self.index(compacted);
+        complete(&mut changes, |change| self.look_at(history, &mut index, change, &mut findings))?;
         let next = end(&changes, from, revision);
         let bytes = changes.iter().map(size_of_change).sum();
         Ok(Scanned { revision: revision.max(next.previous()), next, bytes, findings })
@@ -96,22 +101,26 @@ impl Scan {
     fn look_at(
         &self,
         history: &dyn History,
-        index: &IntervalIndex<usize>,
+        index: &mut IntervalIndex<usize>,
         change: &mut Change,
         findings: &mut [(Key<Watcher>, Finding)],
     ) -> Result<(), HistoryError> {
-        let mut matches = vec![Places::default(); self.0.len()];
-        for (place, event) in (0u32..).zip(change.events.iter()) {
-            index.visit(&event.kv.key, |nth| {
-                let target = &self.0[nth];
-                if change.revision >= target.next && target.filters.lets_through(event.kind) {
-                    matches[nth].push(place);
+        let mut served = self.0.len();
+        let (matches, wanted) = loop {
+            // The first target always stays, so each scan makes progress.
+            let looks_max = if served > 1 { LOOKS_MAX } else { usize::MAX };
+            if let Some(found) = self.matches(index, change, looks_max) {
+                break found;
+            }
+            served /= 2;
+            for (nth, (target, (_, finding))) in self.0.iter().zip(&mut *findings).enumerate().skip(served) {
+                if matches!(finding, Finding::Events { .. }) {
+                    index.remove(&target.range, nth);
+                    *finding = Finding::Postponed;
                 }
-            });
-        }
-        let wanted = self.0.iter().zip(&matches).filter(|(target, _)| target.prev_kv);
-        let wanted: BTreeSet<u32> = wanted.flat_map(|(_, places)| places.iter()).collect();
-        look_up_previous(history, change, wanted.into_iter().map(|place| place as usize))?;
+            }
+        };
+        look_up_previous(history, change, wanted.iter().map(|place| place as usize))?;
         let size = size_of_change(change);
         for (places, (_, finding)) in matches.into_iter().zip(findings) {
             if let Finding::Events { selections, bytes } = finding
@@ -122,6 +131,34 @@ impl Scan {
             }
         }
         Ok(())
+    }
+
+    /// Returns the events of each target, and the events that need their previous versions. `None` if this takes too many looks.
+    fn matches(
+        &self,
+        index: &IntervalIndex<usize>,
+        change: &Change,
+        looks_max: usize,
+    ) -> Option<(Vec<Places>, Places)> {
+        let (mut matches, mut wanted, mut looks) = (vec![Places::default(); self.0.len()], Places::default(), 0);
+        for (place, event) in (0u32..).zip(change.events.iter()) {
+            if looks > looks_max {
+                return None;
+            }
+            let mut needs_previous = false;
+            index.visit(&event.kv.key, |nth| {
+                looks += 1 + event.kv.key.len() / BYTES_PER_LOOK;
+                let target = &self.0[nth];
+                if change.revision >= target.next && target.filters.lets_through(event.kind) {
+                    matches[nth].push(place);
+                    needs_previous |= target.prev_kv;
+                }
+            });
+            if needs_previous {
+                wanted.push(place);
+            }
+        }
+        Some((matches, wanted))
     }
 }
 

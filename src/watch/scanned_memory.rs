@@ -9,21 +9,23 @@ use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
 
+use crate::stream::ReaderId;
+
 /// Size in bytes from which on a reader gets no further events from the history.
 const BYTES_MAX: usize = if cfg!(test) { 100_000 } else { 256 * 1024 * 1024 };
 
 /// A stream that gets events from the history.
 pub(crate) trait ScanningStream: Debug + Send + Sync {
-    /// The name of its reader; `None` if it has no limit.
-    fn reader(&self) -> Option<Arc<str>>;
+    /// Its reader; `None` if it has no limit.
+    fn reader(&self) -> Option<ReaderId>;
 
     /// Lets the hub continue its scans.
     fn resume(self: Arc<Self>);
 }
 
-/// The readers that hold scanned events, by name. Cheap to clone; all clones count together.
+/// The readers that hold scanned events. Cheap to clone; all clones count together.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct ScannedMemory(Arc<Mutex<BTreeMap<Arc<str>, Held>>>);
+pub(crate) struct ScannedMemory(Arc<Mutex<BTreeMap<ReaderId, Held>>>);
 
 #[derive(Debug, Default)]
 struct Held {
@@ -36,7 +38,7 @@ struct Held {
 #[derive(Debug)]
 pub(crate) struct Charge {
     memory: ScannedMemory,
-    reader: Arc<str>,
+    reader: ReaderId,
     bytes: usize,
 }
 
@@ -55,14 +57,14 @@ impl ScannedMemory {
     }
 
     /// Counts any number of bytes for a reader, unless it is at its limit already.
-    pub(crate) fn charge(&self, reader: &Arc<str>, bytes: usize) -> Option<Arc<Charge>> {
+    pub(crate) fn charge(&self, reader: &ReaderId, bytes: usize) -> Option<Arc<Charge>> {
         let mut readers = self.0.lock();
-        let held = readers.entry(Arc::clone(reader)).or_default();
+        let held = readers.entry(reader.clone()).or_default();
         if held.bytes >= BYTES_MAX {
             return None;
         }
         held.bytes += bytes;
-        Some(Arc::new(Charge { memory: self.clone(), reader: Arc::clone(reader), bytes }))
+        Some(Arc::new(Charge { memory: self.clone(), reader: reader.clone(), bytes }))
     }
 }
 
@@ -107,7 +109,7 @@ mod tests {
         let mut rig = Rig::new(&store, 100);
         let [unread, waiting, other] = ["slow", "slow", "other"].map(|reader| {
             let stream = rig.handle.open_stream(8);
-            stream.set_reader(reader);
+            stream.set_reader(ReaderId::of_user(reader));
             now(stream.create(WatchRequest::new(single("a")).starting_at(revision(2)))).unwrap();
             rig.settle();
             stream

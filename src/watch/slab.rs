@@ -69,6 +69,11 @@ impl<T> Slab<T> {
     }
 }
 
+impl<T> Key<T> {
+    /// The first key in their order.
+    pub(crate) const LOWEST: Self = Self { slot: 0, generation: 0, of: PhantomData };
+}
+
 // Not derived, because a derive would require the same traits of `T`.
 impl<T> Clone for Key<T> {
     fn clone(&self) -> Self {

@@ -18,16 +18,37 @@ pub struct WatchStream {
     counters: Arc<Counters>,
 }
 
+/// The client that reads a stream.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct ReaderId {
+    user: Arc<str>,
+    address: Option<u64>,
+}
+
+impl ReaderId {
+    /// A user at any address. The name is empty without authentication.
+    #[must_use]
+    pub fn of_user(user: &str) -> Self {
+        Self { user: user.into(), address: None }
+    }
+
+    /// The same user at one address. The caller numbers the addresses.
+    #[must_use]
+    pub fn at_address(self, number: u64) -> Self {
+        Self { address: Some(number), ..self }
+    }
+}
+
 impl WatchStream {
     pub(crate) fn new(queue: Arc<StreamQueue>, counters: Arc<Counters>) -> Self {
         counters.streams.add(1);
         Self { queue, counters }
     }
 
-    /// Names the client. Streams with the same name share a limit of memory for unsent events from the history. At the limit, their watchers
-    /// that need the history wait. A stream without a name has no such limit.
-    pub fn set_reader(&self, name: &str) {
-        self.queue.set_reader(name.into());
+    /// Names the client. Readers take turns in the scans of the history. The streams of a reader share a limit of memory for unsent events from the
+    /// history. At the limit, their watchers that need the history wait. A stream without a reader has no such limit.
+    pub fn set_reader(&self, reader: ReaderId) {
+        self.queue.set_reader(reader);
     }
 
     /// Requests a watcher: [`WatchMessage::Created`] or [`WatchMessage::CreateRefused`] follows.

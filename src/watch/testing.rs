@@ -187,7 +187,7 @@ impl Rig {
             return false;
         }
         let Ok(batch) = self.batches.try_recv() else { return false };
-        self.engine.take_batch(&batch);
+        while !self.engine.take_batch(&batch) {}
         true
     }
 

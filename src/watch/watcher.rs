@@ -1,6 +1,6 @@
 //! Records of the hub: one for each watcher, and one for each stream.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use model::{Change, EventKind, KeyRange, Revision};
@@ -9,6 +9,7 @@ use crate::message::Selection;
 use crate::queue::StreamQueue;
 use crate::request::Filters;
 use crate::slab::Key;
+use crate::stream::ReaderId;
 
 /// Waiting watchers by their first revision that was not delivered. Those furthest behind come first.
 pub(crate) type WaitingWatchers = BTreeSet<(Revision, Key<Watcher>)>;
@@ -62,6 +63,14 @@ impl Watcher {
         self.position == Position::Live && revision >= self.next && self.filters.lets_through(kind)
     }
 
+    /// Size of the bounds of its range in bytes. The time of a comparison with a key grows with it.
+    pub(crate) fn range_bytes(&self) -> usize {
+        match &self.range {
+            KeyRange::Single(start) | KeyRange::From(start) => start.len(),
+            KeyRange::Span { start, end } => start.len() + end.len(),
+        }
+    }
+
     /// Returns the events of a change that match the watcher, if there are any.
     pub(crate) fn select(&self, change: &Change) -> Option<Selection> {
         let places = (0u32..)
@@ -76,14 +85,20 @@ impl Watcher {
 #[derive(Debug)]
 pub(crate) struct Stream {
     pub(crate) queue: Arc<StreamQueue>,
-    pub(crate) watchers: HashMap<i64, Key<Watcher>>,
+    pub(crate) watchers: BTreeMap<i64, Key<Watcher>>,
     /// Lowest id that a new watcher can get.
     pub(crate) next_id: i64,
+    /// Number of watchers that are [`Position::Live`].
+    pub(crate) live: usize,
+    /// Watchers by their start revision, if the hub had not reached it when it created them.
+    pub(crate) late_starts: BTreeSet<(Revision, Key<Watcher>)>,
     /// Watchers that are [`Position::Behind`]. While there are any, live ones wait behind them instead of overtaking them.
     pub(crate) behind: WaitingWatchers,
     /// Number of watchers that are [`Position::Remote`] or [`Position::Scanned`]. Each will get one message, for which space in the queue is
     /// reserved.
     pub(crate) reserved: usize,
+    /// The reader in whose turn these watchers wait. It changes only while there are none.
+    pub(crate) reader: Option<ReaderId>,
     /// Whether the stream is in the engine's `served`.
     pub(crate) is_served: bool,
     /// Revision of a request for progress. The hub answers when it has delivered this revision.
@@ -94,13 +109,22 @@ impl Stream {
     pub(crate) fn new(queue: Arc<StreamQueue>) -> Self {
         Self {
             queue,
-            watchers: HashMap::new(),
+            watchers: BTreeMap::new(),
             next_id: 0,
+            live: 0,
+            late_starts: BTreeSet::new(),
             behind: WaitingWatchers::new(),
             reserved: 0,
+            reader: None,
             is_served: false,
             progress_due: None,
         }
+    }
+
+    /// Whether it has watchers, all of them got their events up to the hub's `revision`, and their start revisions have come.
+    pub(crate) fn is_synced(&self, revision: Revision) -> bool {
+        let have_started = self.late_starts.last().is_none_or(|(start, _)| *start <= revision);
+        self.live > 0 && self.live == self.watchers.len() && have_started
     }
 
     /// Returns the next free id. It never returns an id twice.

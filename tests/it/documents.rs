@@ -154,6 +154,22 @@ const BOUNDS: &[(&str, &str, &[&str])] = &[
         &["AT_ONCE_BYTES: usize = 256 * 1024;", "processors.get().div_ceil(2)"],
     ),
     (
+        "a message of Watch, Authenticate, LeaseKeepAlive, health or reflection, also after decompression | 4 KiB",
+        "src/api/frame.rs",
+        &["SMALL_BYTES_MAX: usize = 4096;", "2 * KEY_BYTES_MAX + SMALL", "AUTH_NAME_BYTES_MAX + SMALL"],
+    ),
+    ("requests of etcd's API that one address has decoded", "src/api/frame.rs", &["AT_ONCE_BYTES: usize = 64 * 1024;"]),
+    (
+        "requests of etcd's API that one address has decoded",
+        "src/api/gateway/requests.rs",
+        &["AT_ONCE_BYTES: usize = 64 * 1024;", "OBJECT_BYTES: usize = 1024;"],
+    ),
+    (
+        "sum of the depths of all objects in a JSON message of etcd's API | 1,000,000",
+        "src/api/gateway/json.rs",
+        &["DEPTHS_MAX: usize = 1_000_000;"],
+    ),
+    (
         "objects in a JSON message of etcd's API | 200,000",
         "src/api/gateway/json.rs",
         &["OBJECTS_MAX: usize = 200_000;"],
@@ -301,24 +317,24 @@ const BOUNDS: &[(&str, &str, &[&str])] = &[
         &["GARBAGE_MAX: i64 = if cfg!(test) { 5 } else { 400_000 };"],
     ),
     (
-        "ranges of a transaction with `count_only` or a limit, if its user is not root | 32",
-        "src/node/request_size.rs",
-        &["COUNTS_MAX: usize = if cfg!(test) { 2 } else { 32 };"],
+        "ranges of a writing transaction with `count_only`, or with more keys than their limit, if its user is not root | 66",
+        "src/state/apply/txn.rs",
+        &["COUNT_COST: usize = COST_MAX / 100;"],
     ),
     (
-        "messages and loans in a work queue from which consumers take | 500,000, and 256 MiB",
-        "src/node/coordination/queues.rs",
-        &["keys: 500_000, kib: 256 * 1024"],
+        "messages and loans in a work queue from which consumers take | 250,000, and 256 MiB",
+        "src/state/apply/queues.rs",
+        &["{ 250_000 }, kib: 256 * 1024"],
+    ),
+    (
+        "what one operation of `/v1` reads to change something | 500,000 keys, counted in the same way. If its user is not root: 250,000",
+        "src/state/apply/recipe_ledger.rs",
+        &["LIMITED_COST_MAX: usize = COST_MAX / 2;"],
     ),
     (
         "all that a writing transaction reads, if its user is not root | 400,000",
         "src/state/apply/txn.rs",
         &["LIMITED_COST_MAX: usize = COST_MAX - COST_MAX / 5;"],
-    ),
-    (
-        "notices and leaderships on the leases that the puts of a transaction name, if its user is not root | 10,000",
-        "src/state/facts/lease.rs",
-        &["PASSED_KEYS_MAX: usize = if cfg!(test) { 20 } else { 10_000 };"],
     ),
     (
         "data attached to a lease | 20,000 keys and 100,000 KiB",
@@ -348,15 +364,25 @@ const BOUNDS: &[(&str, &str, &[&str])] = &[
     ),
     ("parties of a latch or a cyclic barrier | 65,536", "recipes/sync/latch.rs", &["COUNT_MAX: u32 = 65_536;"]),
     (
+        "keys in all queues of locks, semaphores and elections in which requests of one user wait at one member | 500,000",
+        "src/node/claims/local_contenders.rs",
+        &["USER_WEIGHT_MAX: i64 = if cfg!(test) { 10_000 } else { 500_000 };"],
+    ),
+    (
         "keys in the queue",
         "src/node/claims/contender_limit.rs",
         &["LINE_KEYS_MAX: i64 = 200_000;", "LINE_KIB_MAX: i64 = 256 * 1024;", "SLASHES_MAX: usize = 24;"],
     ),
     ("JSON schema of a configuration | 256 KiB", "src/rest/config/schema.rs", &["BYTES_MAX: usize = 256 * 1024;"]),
     (
-        "JSON schema of a configuration | 256 KiB, 5,000 subschemas, 500 patterns",
+        "JSON schema of a configuration | 256 KiB, 5,000 subschemas, 500 patterns of 4 KiB each and 32 KiB together",
         "src/schema/work_limits.rs",
-        &["SUBSCHEMAS_MAX: usize = 5_000;", "PATTERNS_MAX: usize = 500;"],
+        &[
+            "SUBSCHEMAS_MAX: usize = 5_000;",
+            "PATTERNS_MAX: usize = 500;",
+            "PATTERN_LENGTH_MAX: usize = 4 * 1024;",
+            "PATTERNS_LENGTH_MAX: usize = 32 * 1024;",
+        ],
     ),
     (
         "steps to check a configuration against its schema | 1,000,000",

@@ -27,6 +27,18 @@ fn a_rollout_moves_on_with_the_reports() {
 }
 
 #[test]
+fn forged_counts_do_not_overflow() {
+    for status in [AckStatus::Applied, AckStatus::Failed] {
+        let mut store = live();
+        publish(&mut store, to_rollout(OnFailure::Halt));
+        let forged = Rollout { applied: u32::MAX, failed: u32::MAX, ..rollout(&store) };
+        store.put_all([(below(SET, b"rollout"), forged.write_out(), LeaseId::default())]);
+        ack(&mut store, "a", 2, status);
+        assert_eq!((rollout(&store).applied, rollout(&store).failed), (u32::MAX, u32::MAX));
+    }
+}
+
+#[test]
 fn an_event_shows_the_state_that_a_rollout_reaches() {
     let mut store = live();
     publish(&mut store, to_rollout(OnFailure::Halt));
@@ -343,4 +355,16 @@ fn an_acknowledgement_repeated_writes_nothing() {
     store.revoke(LEASE);
     assert_eq!(value(&store, "clients/a"), None, "the report ends with the session");
     assert_eq!(ack(&mut store, "a", 1, AckStatus::Applied), AckOutcome::SessionExpired);
+}
+
+#[test]
+fn a_release_deletes_few_large_acknowledgements() {
+    let mut store = live();
+    let (acks, large) = (below(SET, b"acks/0000000000000001/"), Bytes::from(vec![b'x'; 200_000]));
+    store.put_all((10..30).map(|client| (below(&acks, client.to_string().as_bytes()), large.clone(), LeaseId::NONE)));
+    let left = |store: &MemoryLedger| store.range(&KeyRange::prefix(acks.clone())).count();
+    publish(&mut store, to_rollout(OnFailure::Halt));
+    assert_eq!(left(&store), 12);
+    ack(&mut store, "a", 2, AckStatus::Applied);
+    assert_eq!(left(&store), 10, "later commands delete the rest");
 }

@@ -198,7 +198,9 @@ proptest! {
         for (at, (kind, id, priority, successor)) in steps.into_iter().enumerate() {
             match kind {
                 0..=2 => {
-                    nominate(&mut ledger, id, priority);
+                    let (ahead, term) = rank(&nominate(&mut ledger, id, priority));
+                    let all = Ranking::of(SHARDS.as_bytes(), ledger.range(&KeyRange::prefix(SHARDS.into())));
+                    prop_assert_eq!((all.line[ahead].lease, all.term), (lease(id), Some(term)));
                     let since = model.status.get(&id).map_or(at, |(_, since)| *since);
                     model.status.insert(id, (priority, since));
                     model.leader.get_or_insert(id);

@@ -34,10 +34,10 @@ fn tick(ledger: &mut MemoryLedger, due_ms: u64, next_ms: u64) -> Option<Schedule
 fn a_time_comes_once_and_only_when_the_last_message_is_done() {
     let mut ledger = MemoryLedger::default();
     assert!(set(&mut ledger, "* * * * *", None, 100).1);
-    assert_eq!(value(&ledger, TIMER).unwrap(), r#"{"until_ms":100}"#);
+    assert_eq!(value(&ledger, TIMER).unwrap(), r#"{"until_ms":100,"queue":"jobs"}"#);
     let first = tick(&mut ledger, 100, 200).unwrap();
     assert_eq!((first.next_at_ms, first.last_at_ms, first.skipped), (Some(200), Some(100), 0));
-    assert_eq!(value(&ledger, TIMER).unwrap(), r#"{"until_ms":200}"#);
+    assert_eq!(value(&ledger, TIMER).unwrap(), r#"{"until_ms":200,"queue":"jobs"}"#);
     let before = ledger.clone();
     tick(&mut ledger, 100, 300);
     assert_eq!(ledger, before, "a former leader proposes it again");
@@ -95,5 +95,17 @@ fn a_schedule_reaches_only_queues_of_its_namespace() {
     for key in ["/ns/schedules/", "/ns/schedules/a/b", "/ns/locks/a", "/schedules/a", "schedules/a"] {
         let set = SetSchedule { key: key.into(), timetable: None };
         assert_eq!(set.check(), Err(Invalid::BadName), "{key}");
+    }
+}
+
+#[test]
+fn a_schedule_reaches_only_the_queue_with_which_it_was_set() {
+    let mut ledger = MemoryLedger::default();
+    set(&mut ledger, "* * * * *", None, 100);
+    let bent = value(&ledger, KEY).unwrap().replace("jobs", "payments");
+    ledger.put_all([(KEY.into(), bent.into(), LeaseId::NONE)]);
+    for _ in 0..2 {
+        assert_eq!(tick(&mut ledger, 100, 200), None);
+        assert_eq!(names(&ledger, "/").len(), 1, "the schedule, and neither a timer nor a message");
     }
 }

@@ -110,21 +110,17 @@ fn add(parts: &mut Vec<(RightSet, Bytes)>, scopes: &[String], place: &Place, nam
     if all == RightSet::default() || namespace.is_verbatim() {
         return;
     }
-    // A client with any right beyond reading may use its own sessions, and send notices to others. Only one that
-    // may break their claims may end sessions of others.
+    // A client with any right beyond reading may use its own sessions. Only one that may break all claims of a kind may
+    // end sessions of others. Only recipes write notices.
     let mut for_sessions = RightSet::of(&[Right::Read]);
     if all != for_sessions {
         for_sessions = for_sessions.and(RightSet::of(&[Right::TakePart]));
     }
-    let mut for_notices = for_sessions;
-    if is_admin {
-        for_notices = for_notices.and(RightSet::of(&[Right::Write]));
-        if name.is_empty() {
-            for_sessions = for_notices;
-        }
+    if is_admin && name.is_empty() {
+        for_sessions = for_sessions.and(RightSet::of(&[Right::Write]));
     }
     parts.push((for_sessions, namespace.session_records()));
-    parts.push((for_notices, namespace.notices()));
+    parts.push((RightSet::of(&[Right::Read]), namespace.notices()));
 }
 
 #[cfg(test)]

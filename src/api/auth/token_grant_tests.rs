@@ -53,8 +53,7 @@ fn scopes_say_what_and_places_where() {
         r#"[{"ns": "pay", "kinds": ["locks"], "prefix": "orders/"}, {"ns": "shop", "verbs": ["read"]}]"#,
     );
     assert_eq!((token_grant.identity.user.as_str(), token_grant.home.as_str()), ("https://a#billing", "pay"));
-    for key in ["/pay/locks/orders%2F7/1f", "/pay/rw-locks/orders%2F7/read/1f", "/pay/_sessions/1f", "/pay/_notices/1f"]
-    {
+    for key in ["/pay/locks/orders%2F7/1f", "/pay/rw-locks/orders%2F7/read/1f", "/pay/_sessions/1f"] {
         assert!(may(&token_grant, Right::TakePart, key) && may(&token_grant, Right::Read, key), "{key}");
         assert!(!may(&token_grant, Right::Write, key), "{key}");
     }
@@ -82,10 +81,10 @@ fn each_verb_has_its_rights() {
         ("config:write", "/a/config/x/y/items/z", &[Right::Read, Right::Acknowledge, Right::Edit]),
         ("config:publish", "/a/config/x/y/items/z", &[Right::Read, Right::Acknowledge, Right::Publish]),
         ("config:admin", "/a/_sessions/1f", &[Right::Read, Right::TakePart]),
-        ("config:admin", "/a/_notices/1f", &[Right::Read, Right::TakePart]),
+        ("locks:admin", "/a/_notices/1f", &[Right::Read]),
         ("kv:write", "/a/kv/x", &[Right::Read, Right::Write]),
         ("kv:write", "/a/_sessions/1f", &[Right::Read, Right::TakePart]),
-        ("kv:write", "/a/_notices/1f", &[Right::Read, Right::TakePart]),
+        ("kv:write", "/a/_notices/1f", &[Right::Read]),
         ("kv:read", "/a/kv/x", &[Right::Read]),
         ("kv:acquire locks:write cluster:read LOCKS:read", "/a/locks/x/1f", &[]),
     ] {
@@ -128,6 +127,15 @@ fn any_prefix_of_etcds_keys_has_to_be_one() {
     assert!(may(&verbatim, Right::TakePart, "/my/app/lock/1f") && may(&verbatim, Right::Write, "/my/app/x"));
     assert!(!may(&verbatim, Right::Read, "/my/"));
     assert!(!may(&token_grant("kv:write", r#"[{"ns": "-"}]"#), Right::Read, "/my/app/x"));
+}
+
+#[test]
+fn a_prefix_of_etcds_keys_reaches_a_namespace_only_if_the_issuer_may_grant_such_prefixes() {
+    for (namespaces, reaches) in [(&["pay"][..], false), (&["pay", "-"], true)] {
+        let token = token("kv:write", Some(r#"[{"ns": "-", "prefix": "/shop"}]"#));
+        let token_grant = TokenGrant::of(token, &issuer(namespaces)).expect("a grant");
+        assert_eq!(may(&token_grant, Right::Write, "/shop/kv/a"), reaches, "{namespaces:?}");
+    }
 }
 
 #[test]

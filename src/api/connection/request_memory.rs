@@ -1,6 +1,8 @@
 //! Limit of the memory for incomplete requests of one address. A request occupies some from its first header on, and a
 //! client can begin many, over many connections, before it authenticates. Requests of unauthenticated clients count
 //! until their answers have ended (`activity.rs`).
+//!
+//! The requests of an address also share a pace for the messages that take long to decode.
 
 use std::error::Error as StdError;
 use std::pin::Pin;
@@ -11,10 +13,12 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use http_body::{Body, Frame, SizeHint};
+use http_body_util::{BodyExt, Limited};
 use thiserror::Error;
 
 use crate::connection::activity::Activity;
 use crate::connection::response_memory::ResponseMemory;
+use crate::user_pace::{Pace, Paces};
 
 /// Maximum number of bytes of one address: enough for 16,000 gRPC calls that wait for their first message, or for 80
 /// half-received messages of the largest size.
@@ -28,7 +32,13 @@ pub const ARRIVAL_DEADLINE: Duration = Duration::from_secs(30);
 
 /// The bytes of incomplete requests of one address. Cheap to clone; all clones share the count.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct RequestMemory(Arc<AtomicUsize>);
+pub(crate) struct RequestMemory(Arc<Shared>);
+
+#[derive(Debug)]
+struct Shared {
+    bytes: AtomicUsize,
+    pace: Arc<Pace>,
+}
 
 /// The memory limits of one address, for incoming requests and for answers. Unauthenticated clients have separate
 /// limits, so that they cannot keep other clients out.
@@ -72,6 +82,29 @@ impl RequestMemoryExceeded {
     }
 }
 
+/// Reads a body of at most `bytes_max` bytes. Copies its pieces at once, because each piece keeps a whole buffer of the connection in memory.
+///
+/// # Errors
+///
+/// The error of the body, or a [`LengthLimitError`](http_body_util::LengthLimitError).
+pub async fn whole_body(body: axum::body::Body, bytes_max: usize) -> Result<Bytes, Box<dyn StdError + Send + Sync>> {
+    let (mut body, mut whole) = (Limited::new(body, bytes_max), Vec::new());
+    while let Some(frame) = body.frame().await {
+        let Ok(piece) = frame?.into_data() else { continue };
+        if whole.is_empty() && body.is_end_stream() {
+            return Ok(piece);
+        }
+        whole.extend_from_slice(&piece);
+    }
+    Ok(whole.into_boxed_slice().into())
+}
+
+impl Default for Shared {
+    fn default() -> Self {
+        Self { bytes: AtomicUsize::new(0), pace: Paces::default().of("") }
+    }
+}
+
 impl AddressMemory {
     /// The limits for the next request of a connection.
     pub(crate) fn of(&self, activity: &Activity) -> &(RequestMemory, ResponseMemory) {
@@ -99,15 +132,25 @@ impl RequestMemory {
 }
 
 impl MemoryShare {
+    /// The pace of the address. Its large and compressed messages take turns in it.
+    pub(crate) fn pace(&self) -> Arc<Pace> {
+        Arc::clone(&self.all.0.pace)
+    }
+
+    /// Records the size of a buffer that never shrinks. Returns whether the address is within its limit.
+    pub(crate) fn grow_to(&mut self, bytes: usize) -> bool {
+        self.resize(self.bytes.max(bytes))
+    }
+
     /// Records the received bytes of an incomplete message. Returns whether the address is within its limit.
     pub(crate) fn resize(&mut self, bytes: usize) -> bool {
         let before = std::mem::replace(&mut self.bytes, bytes);
         if bytes <= before {
-            self.all.0.fetch_sub(before - bytes, Ordering::Relaxed);
+            self.all.0.bytes.fetch_sub(before - bytes, Ordering::Relaxed);
             return true;
         }
         let more = bytes - before;
-        self.all.0.fetch_add(more, Ordering::Relaxed) + more <= BYTES_MAX
+        self.all.0.bytes.fetch_add(more, Ordering::Relaxed) + more <= BYTES_MAX
     }
 }
 
@@ -128,7 +171,7 @@ where
         let Self { body, share } = &mut *self;
         // Counts the request even before any data: the server keeps it while the client sends nothing.
         if let Some((share, _)) = share
-            && !share.resize(share.bytes.max(CALL_BYTES))
+            && !share.grow_to(CALL_BYTES)
         {
             return Poll::Ready(Some(Err(RequestMemoryExceeded.into())));
         }
@@ -157,7 +200,7 @@ where
 
 #[cfg(test)]
 mod tests {
-    use http_body_util::{BodyExt, Full};
+    use http_body_util::Full;
 
     use super::*;
 
@@ -170,19 +213,31 @@ mod tests {
         assert!(memory.of_call().is_some());
         assert!(!calls[1].resize(3 * CALL_BYTES));
         drop(calls);
-        assert_eq!(memory.0.load(Ordering::Relaxed), 0);
+        assert_eq!(memory.0.bytes.load(Ordering::Relaxed), 0);
     }
 
     #[tokio::test]
     async fn bodies_of_http_count_until_they_are_dropped() {
         let before = BYTES_MAX - 2 * CALL_BYTES;
-        let memory = RequestMemory(Arc::new(AtomicUsize::new(before)));
+        let memory = RequestMemory::default();
+        memory.0.bytes.store(before, Ordering::Relaxed);
         let body = |bytes: usize| memory.counted(Full::new(Bytes::from(vec![7; bytes])));
         assert_eq!(body(CALL_BYTES).collect().await.expect("a body").to_bytes().len(), CALL_BYTES);
         let error = body(2 * CALL_BYTES).collect().await.expect_err("more than the limit");
         assert!(RequestMemoryExceeded::is_cause_of(&axum::Error::new(error)));
         assert!(!RequestMemoryExceeded::is_cause_of(&std::io::Error::other("another")));
         assert_eq!(body(0).collect().await.expect("no body").to_bytes().len(), 0);
-        assert_eq!(memory.0.load(Ordering::Relaxed), before);
+        assert_eq!(memory.0.bytes.load(Ordering::Relaxed), before);
+    }
+
+    #[tokio::test]
+    async fn pieces_of_a_body_do_not_keep_their_buffers() {
+        let buffer = Bytes::from(b"abc".to_vec());
+        let pieces = (0..3).map(move |at| {
+            assert!(buffer.is_unique(), "an earlier piece is still in memory");
+            Ok::<_, std::io::Error>(buffer.slice(at..=at))
+        });
+        let body = axum::body::Body::from_stream(futures::stream::iter(pieces));
+        assert_eq!(whole_body(body, 3).await.expect("a body"), "abc");
     }
 }

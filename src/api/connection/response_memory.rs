@@ -4,12 +4,11 @@
 //! Large messages of streams get half of the limit, and wait for it. So they end no stream, and cause no refusal.
 //! A user gets half of that, so that its unread streams do not hold up the other users of the address.
 
-use std::collections::BTreeMap;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::{Buf, Bytes};
-use node::{Exceeded, MemoryBudget, MemoryReservation};
-use parking_lot::Mutex;
+use node::{Exceeded, MemoryBudget, MemoryReservation, ReaderId, WeakMap};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit};
 
 /// Maximum number of bytes of one address. Beyond that, its requests are refused.
@@ -28,9 +27,11 @@ pub(crate) struct ResponseMemory(Arc<Shared>);
 
 #[derive(Debug)]
 struct Shared {
+    /// The number of the address. No other memory has it.
+    number: u64,
     budget: MemoryBudget,
     large: Arc<LargeShare>,
-    users: Mutex<BTreeMap<String, Weak<LargeShare>>>,
+    users: WeakMap<String, LargeShare>,
 }
 
 /// The share of large messages of streams, for an address or for one of its users.
@@ -73,8 +74,10 @@ impl Default for ResponseMemory {
 impl ResponseMemory {
     /// The memory of an address with this limit.
     pub(crate) fn new(bytes_max: usize) -> Self {
+        static NEXT_NUMBER: AtomicU64 = AtomicU64::new(0);
+        let number = NEXT_NUMBER.fetch_add(1, Ordering::Relaxed);
         let large = LargeShare::new(bytes_max / 2);
-        Self(Arc::new(Shared { budget: MemoryBudget::new(bytes_max), large, users: Mutex::default() }))
+        Self(Arc::new(Shared { number, budget: MemoryBudget::new(bytes_max), large, users: WeakMap::default() }))
     }
 
     /// Waits until the earlier large messages of the address are admitted.
@@ -84,20 +87,13 @@ impl ResponseMemory {
 
     /// The share of a user. Without authentication there are no other users to leave room for.
     pub(crate) fn share_of(&self, user: &str) -> Arc<LargeShare> {
-        let mut users = self.0.users.lock();
-        if let Some(share) = users.get(user).and_then(Weak::upgrade) {
-            return share;
-        }
-        users.retain(|_, share| share.strong_count() > 0);
         let all = self.0.large.bytes_max as usize;
-        let share = LargeShare::new(if user.is_empty() { all } else { all / 2 });
-        users.insert(user.to_owned(), Arc::downgrade(&share));
-        share
+        self.0.users.get_or_create(user, || LargeShare::new(if user.is_empty() { all } else { all / 2 }))
     }
 
-    /// A name for a user at this address. No other address has it while this memory exists.
-    pub(crate) fn name_of(&self, user: &str) -> String {
-        format!("{:p} {user}", self.0)
+    /// A user at this address, as a reader of watches.
+    pub(crate) fn reader(&self, user: &str) -> ReaderId {
+        ReaderId::of_user(user).at_address(self.0.number)
     }
 
     /// An empty part.

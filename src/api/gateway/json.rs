@@ -10,9 +10,17 @@ use prost::{DecodeError, Message};
 use prost_reflect::{DeserializeOptions, DynamicMessage, FieldDescriptor, MessageDescriptor, SerializeOptions};
 use tonic::Status;
 
+use crate::gateway::messages::sum_of_depths;
+
 /// Maximum number of objects in a message. That is enough for any transaction that a member decodes, but a small text can have
 /// more of them than fit in memory.
 const OBJECTS_MAX: usize = 200_000;
+
+/// Maximum sum of the depths of all objects in a message. The encoder measures an object again for each object around it.
+const DEPTHS_MAX: usize = 1_000_000;
+
+/// Greatest depth that `serde_json` parses.
+const DEPTH_MAX: usize = 128;
 
 /// Size from which an encoded message is written in parts.
 const WHOLE_BYTES_MAX: usize = if cfg!(test) { 16 } else { 1024 * 1024 };
@@ -28,14 +36,22 @@ pub(crate) fn parse(descriptor: &MessageDescriptor, text: &[u8]) -> Result<Dynam
     if text.is_empty() || text.trim_ascii_end() == b"null" {
         return Ok(DynamicMessage::new(descriptor.clone()));
     }
-    // Strings are counted too: keys and values are in base64, which has no braces.
-    if text.iter().filter(|byte| **byte == b'{').count() > OBJECTS_MAX {
+    let objects = objects(text);
+    if objects > OBJECTS_MAX {
         return Err(Status::invalid_argument(format!("the body has more than {OBJECTS_MAX} objects")));
+    }
+    if objects > DEPTHS_MAX / DEPTH_MAX && sum_of_depths(text) > DEPTHS_MAX {
+        return Err(Status::invalid_argument("the body has too many deeply nested objects"));
     }
     let options = DeserializeOptions::new().deny_unknown_fields(false);
     let mut deserializer = serde_json::Deserializer::from_slice(text);
     DynamicMessage::deserialize_with_options(descriptor.clone(), &mut deserializer, &options)
         .map_err(|error| Status::invalid_argument(format!("the body is invalid: {error}")))
+}
+
+/// The number of objects in `text`. Braces in strings count too: keys and values are in base64, which has none.
+pub(crate) fn objects(text: &[u8]) -> usize {
+    text.iter().filter(|byte| **byte == b'{').count()
 }
 
 /// Appends the JSON of an encoded message to `text`.
@@ -146,6 +162,19 @@ mod tests {
         assert!(parse(&transaction, body(OBJECTS_MAX - 1).as_bytes()).is_ok());
         let status = parse(&transaction, body(OBJECTS_MAX).as_bytes()).expect_err("an object too many");
         assert_eq!(status.code(), tonic::Code::InvalidArgument);
+    }
+
+    #[test]
+    fn a_deep_nest_of_many_objects_is_refused() {
+        let pool = DescriptorPool::decode(proto::FILE_DESCRIPTOR_SET).expect("our own descriptors");
+        let transaction = pool.get_message_by_name("etcdserverpb.TxnRequest").expect("a message of etcd's");
+        let body = |objects: usize| {
+            let (open, close) = (r#"{"x":"}}","success":[{"request_txn":"#.repeat(20), "}]}".repeat(20));
+            format!("{open}{{\"compare\":[{}{{}}]}}{close}", "{},".repeat(objects))
+        };
+        assert!(parse(&transaction, body(10).as_bytes()).is_ok());
+        let status = parse(&transaction, body(30_000).as_bytes()).expect_err("30,000 objects at depth 42");
+        assert_eq!(status.message(), "the body has too many deeply nested objects");
     }
 
     /// Any body is either refused, or a message that survives writing and parsing.

@@ -34,6 +34,11 @@ impl Objects {
         self.text.extend_from_slice(piece);
     }
 
+    /// Number of bytes that are not returned yet.
+    pub(crate) fn bytes(&self) -> usize {
+        self.text.len()
+    }
+
     /// The next object, if it is complete.
     ///
     /// # Errors
@@ -94,6 +99,19 @@ impl Objects {
         }
         self.depth == 0
     }
+}
+
+/// The sum of the depths of all objects in `text`. The outermost object has depth 1.
+pub(crate) fn sum_of_depths(text: &[u8]) -> usize {
+    let (mut objects, mut sum) = (Objects::new(0), 0_usize);
+    for byte in text {
+        let before = objects.depth;
+        objects.ends_with(*byte);
+        if objects.depth > before {
+            sum = sum.saturating_add(objects.depth);
+        }
+    }
+    sum
 }
 
 /// The error for a body, or an object in it, of more than `bytes_max` bytes.

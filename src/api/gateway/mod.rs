@@ -34,8 +34,9 @@ use tonic::{Code, Status};
 use crate::audit::Trail;
 use crate::auth::caller::ClientCertificate;
 use crate::connection::admission::is_one_too_many;
+use crate::connection::request_memory::RequestMemory;
 use crate::error::too_many_requests;
-use crate::frame::{Inbound, Outbound};
+use crate::frame::{Inbound, Outbound, bytes_max_of};
 use crate::gateway::deadline::Until;
 use crate::gateway::routes::{Responses, Route, Routes};
 use crate::grpc::Services;
@@ -96,7 +97,9 @@ impl Gateway {
         if route.responses == Responses::Stream {
             parts.extensions.insert(JsonLines { output: route.output.clone(), sent: traffic.sent.clone() });
         }
-        let messages = Either::Right(requests::translate(route, body, *message_bytes_max).await?);
+        let share = parts.extensions.remove::<RequestMemory>().unwrap_or_default().share();
+        let bytes_max = bytes_max_of(route.grpc_path.path(), *message_bytes_max);
+        let messages = Either::Right(requests::translate(route, body, bytes_max, share).await?);
         let mut request = http::Request::new(Inbound::new(
             messages,
             route.grpc_path.path(),

@@ -6,13 +6,13 @@ use futures::stream::{self, BoxStream, Stream, StreamExt};
 use http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE};
 use http::{HeaderMap, HeaderName, HeaderValue};
 use http_body::Frame;
-use http_body_util::{BodyExt, LengthLimitError, Limited, StreamBody};
+use http_body_util::{BodyExt, LengthLimitError, StreamBody};
 use prost_reflect::MessageDescriptor;
 use tokio::time::timeout;
 use tonic::Status;
 
-use crate::connection::request_memory::{ARRIVAL_DEADLINE, RequestMemoryExceeded};
-use crate::conversions::convert;
+use crate::connection::request_memory::{ARRIVAL_DEADLINE, MemoryShare, RequestMemoryExceeded, whole_body};
+use crate::conversions::{convert, in_own_task};
 use crate::error::too_many_requests;
 use crate::gateway::json;
 use crate::gateway::messages::{Objects, too_large};
@@ -26,6 +26,12 @@ const OF_GATEWAY: HeaderName = HeaderName::from_static("grpcgateway-accept");
 
 /// JSON is larger than Protocol Buffers: base64 adds a third, and names and white space come on top.
 const JSON_FACTOR: usize = 2;
+
+/// Number of bytes that an object counts as. Its conversion takes longer the deeper it is nested.
+const OBJECT_BYTES: usize = 1024;
+
+/// Largest text in bytes, with those for its objects, that is converted without a turn of its address.
+const AT_ONCE_BYTES: usize = 64 * 1024;
 
 /// The body of a gRPC request.
 pub(crate) type Messages = StreamBody<BoxStream<'static, Result<Frame<Bytes>, Status>>>;
@@ -49,21 +55,26 @@ pub(crate) fn metadata(headers: &HeaderMap) -> HeaderMap {
     metadata
 }
 
-/// Converts `body` to messages, each with at most about `message_bytes_max` bytes.
+/// Converts `body` to messages, each with at most about `message_bytes_max` bytes. `share` is an empty share of the address.
 ///
 /// # Errors
 ///
 /// The mistake in a single request. Mistakes in a stream of requests appear in the stream.
-pub(crate) async fn translate(route: &Route, body: Body, message_bytes_max: usize) -> Result<Messages, Status> {
+pub(crate) async fn translate(
+    route: &Route,
+    body: Body,
+    message_bytes_max: usize,
+    share: MemoryShare,
+) -> Result<Messages, Status> {
     let bytes_max = message_bytes_max.saturating_mul(JSON_FACTOR);
     let messages = match route.requests {
         Requests::One => {
             let text = whole(body, bytes_max).await?;
-            let message = message(&route.input, text).await?;
+            let message = message(&route.input, text, &share).await?;
             stream::iter([Ok(Frame::data(message))]).boxed()
         }
         Requests::Stream { ends_call } => {
-            let messages = translate_each(route.input.clone(), body, bytes_max);
+            let messages = translate_each(route.input.clone(), body, bytes_max, share);
             let more = if ends_call { stream::empty().boxed() } else { stream::pending().boxed() };
             messages.map(|message| message.map(Frame::data)).chain(more).boxed()
         }
@@ -72,17 +83,22 @@ pub(crate) async fn translate(route: &Route, body: Body, message_bytes_max: usiz
 }
 
 /// Converts a JSON text to a gRPC frame.
-async fn message(input: &MessageDescriptor, text: Bytes) -> Result<Bytes, Status> {
-    let input = input.clone();
-    convert(text.len(), move || json::frame(&json::parse(&input, &text)?)).await
+async fn message(input: &MessageDescriptor, text: Bytes, share: &MemoryShare) -> Result<Bytes, Status> {
+    let (input, bytes) = (input.clone(), text.len().saturating_add(json::objects(&text).saturating_mul(OBJECT_BYTES)));
+    let conversion = move || json::frame(&json::parse(&input, &text)?);
+    if bytes <= AT_ONCE_BYTES {
+        return conversion();
+    }
+    let pace = share.pace();
+    in_own_task(async move { pace.run_large(convert(bytes, conversion)).await }).await
 }
 
 async fn whole(body: Body, bytes_max: usize) -> Result<Bytes, Status> {
     if HttpBody::size_hint(&body).lower() > bytes_max as u64 {
         return Err(too_large(bytes_max));
     }
-    match timeout(ARRIVAL_DEADLINE, Limited::new(body, bytes_max).collect()).await {
-        Ok(Ok(whole)) => Ok(whole.to_bytes()),
+    match timeout(ARRIVAL_DEADLINE, whole_body(body, bytes_max)).await {
+        Ok(Ok(whole)) => Ok(whole),
         Ok(Err(error)) if error.is::<LengthLimitError>() => Err(too_large(bytes_max)),
         Ok(Err(error)) if RequestMemoryExceeded::is_cause_of(&*error) => Err(too_many_requests()),
         Ok(Err(error)) => Err(Status::invalid_argument(format!("the body could not be read: {error}"))),
@@ -95,8 +111,9 @@ fn translate_each(
     input: MessageDescriptor,
     body: Body,
     bytes_max: usize,
+    share: MemoryShare,
 ) -> impl Stream<Item = Result<Bytes, Status>> + Send {
-    let reading = Reading { body, objects: Objects::new(bytes_max), input };
+    let reading = Reading { body, objects: Objects::new(bytes_max), input, share };
     stream::try_unfold(
         reading,
         |mut reading| async move { Ok(reading.next().await?.map(|message| (message, reading))) },
@@ -107,13 +124,15 @@ struct Reading {
     body: Body,
     objects: Objects,
     input: MessageDescriptor,
+    /// The memory of `objects`.
+    share: MemoryShare,
 }
 
 impl Reading {
     async fn next(&mut self) -> Result<Option<Bytes>, Status> {
         loop {
             if let Some(object) = self.objects.next()? {
-                return message(&self.input, object).await.map(Some);
+                return message(&self.input, object, &self.share).await.map(Some);
             }
             match self.body.frame().await {
                 Some(Ok(frame)) => frame.data_ref().map_or((), |data| self.objects.push(data)),
@@ -122,13 +141,30 @@ impl Reading {
                 None if self.objects.is_empty() => return Ok(None),
                 None => return Err(Status::invalid_argument("the body ends in the middle of a JSON object")),
             }
+            if !self.share.grow_to(self.objects.bytes()) {
+                return Err(too_many_requests());
+            }
         }
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use futures::FutureExt;
+
     use super::*;
+    use crate::connection::request_memory::RequestMemory;
+    use crate::gateway::routes::Routes;
+
+    #[tokio::test]
+    async fn a_short_text_with_many_objects_waits_for_a_turn() {
+        let (routes, share) = (Routes::new(), RequestMemory::default().share());
+        let input = &routes.find("kv/txn").expect("a route").input;
+        let text = |objects: usize| Bytes::from(format!("{{\"compare\":[{}{{}}]}}", "{},".repeat(objects)));
+        assert!(message(input, text(10), &share).now_or_never().is_some());
+        assert!(message(input, text(100), &share).now_or_never().is_none());
+        assert!(message(input, text(100), &share).await.is_ok());
+    }
 
     #[test]
     fn metadata_are_what_the_client_says_they_are_and_no_more() {

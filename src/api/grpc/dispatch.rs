@@ -48,10 +48,10 @@ const SERVED: [&str; 8] = [
 const READY_MADE: [&str; 3] =
     [HealthServer::<()>::NAME, "grpc.reflection.v1.ServerReflection", "grpc.reflection.v1alpha.ServerReflection"];
 
-/// tonic's servers share no trait with these methods.
+/// tonic's servers share no trait with this method. Requests arrive plain, because their body inflates them.
 macro_rules! open_to_gzip {
     ($server:expr) => {
-        $server.accept_compressed(CompressionEncoding::Gzip).send_compressed(CompressionEncoding::Gzip)
+        $server.send_compressed(CompressionEncoding::Gzip)
     };
 }
 
@@ -73,7 +73,7 @@ pub(crate) struct Services {
 impl Services {
     pub(crate) fn new(context: ServiceContext) -> Self {
         let message_bytes_max = context.message_bytes_max();
-        // The body refuses a message that announces too much. tonic's limit applies to decompressed messages.
+        // The body refuses a message that is too large. tonic's own limit must not be lower.
         macro_rules! serve {
             ($server:ident, $service:ident) => {
                 open_to_gzip!($server::new($service::new(context.clone()))).max_decoding_message_size(message_bytes_max)

@@ -50,7 +50,7 @@ impl Election {
         let (caller, pb::CampaignRequest { name, lease, value }) =
             self.context.accept(Method::Campaign, request).await?;
         let prefix = prefix_of(&name);
-        self.context.handle().locks().check_line(&prefix).map_err(status)?;
+        self.context.handle().locks().check_line(&caller, &prefix).map_err(status)?;
         let session = claimant(&self.context, caller.clone(), lease).await?;
         let request = CampaignRequest {
             prefix,
@@ -94,7 +94,7 @@ impl Election {
         if own.kvs.first().is_none_or(|own| own.create_revision != term) {
             return Ok(None);
         }
-        handle.locks().check_line(&prefix)?;
+        handle.locks().check_line(&caller, &prefix)?;
         let (revision, outcome) = handle.run(caller, Proclaim { prefix, term, value, about: None }).await?;
         Ok(matches!(outcome, ProclaimOutcome::Proclaimed { .. }).then_some(revision))
     }

@@ -63,7 +63,7 @@ impl pb::watch_server::Watch for Watch {
         let large = self.context.large_messages(&request);
         let memory = request.extensions().get::<ResponseMemory>().cloned().unwrap_or_default();
         let watchers = self.context.handle().watch(MESSAGES_MAX);
-        watchers.set_reader(&memory.name_of(""));
+        watchers.set_reader(memory.reader(""));
         let session = Session {
             credentials,
             identity: Identity::default(),
@@ -288,7 +288,7 @@ impl Session {
         handle.auth().permit_read(&identity, &request.range).map_err(status)?;
         self.expires_at = expires_at;
         self.large.set_user(self.context.paces(), &identity.user);
-        self.watchers.set_reader(&self.memory.name_of(&identity.user));
+        self.watchers.set_reader(self.memory.reader(&identity.user));
         self.identity = identity;
         Ok(())
     }

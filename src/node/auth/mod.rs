@@ -153,8 +153,8 @@ impl AccessControl<'_> {
         })
     }
 
-    /// Refuses to renew a lease of the cluster, or one that the caller may not end. The owner needs no right to notices and
-    /// leaderships, because other clients attach them: a client that requests the release of a lock does so.
+    /// Refuses to renew a lease of the cluster, or one that the caller may not end. The caller needs no right to the notices of a
+    /// session or to the leaderships of its candidacies, because other clients attach them.
     ///
     /// # Errors
     ///

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use crate::claims::claim_guard::{ClaimGuard, GiveBack};
 use crate::claims::claim_outcome::{Claim, ClaimOutcome};
 use crate::claims::claim_request::ClaimRequest;
-use crate::claims::waiters::NotifyOn;
+use crate::claims::waiters::{NotifyOn, TOO_MANY_CONTENDERS};
 use crate::claims::{news, rights_to};
 use crate::error::Error;
 use crate::sub_handles::Locks;
@@ -82,7 +82,7 @@ impl Locks<'_> {
         let could_end_session = self.handle.auth().could_end(auth, &identity, claim.lease);
         let mut permission = self.handle.auth().watch_permission(&identity);
         if !wait.is_zero() {
-            let mut watched = self.watch_claim(&claim, NotifyOn::Decision).await?;
+            let mut watched = self.watch_claim(&identity, &claim, NotifyOn::Decision).await?;
             let news = news(&mut watched, None, deadline);
             match self.wait_in_line(&mut permission, could_end_session, &claim, news).await? {
                 Some(ClaimStatus::Granted) => {
@@ -92,7 +92,11 @@ impl Locks<'_> {
                 None => return Ok(guard.keep(ClaimOutcome::Lost)),
                 Some(status) => claim.status = status,
             }
-            let now = self.watch_claim(&claim, NotifyOn::Decision).await?;
+            let now = self.watch_claim(&identity, &claim, NotifyOn::Decision).await?;
+            // The task has answered, so it did not close the channel because the member stops.
+            if watched.is_closed() && watched.state.borrow().is_some() {
+                return Err(TOO_MANY_CONTENDERS);
+            }
             claim.holder = self.first_in_line(permission.identity(), &now).await?;
         }
         if keep_place {

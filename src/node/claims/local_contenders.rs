@@ -4,19 +4,40 @@
 //! Invariant: the contenders below a prefix are the keys there at `max(as_of, seen)`, where `seen` is the last revision followed; the same holds
 //! for limits. Two prefixes may be at different revisions for a moment. The first contender stays first until it leaves, so a claim never counts
 //! as held when it is not.
+//!
+//! Each prefix ends with a slash, and has few slashes (`contender_limit`). So a key is in few lines, and the search for them is short.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::ops::Bound;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use consensus::beside_other_tasks;
-use model::{Event, EventKind, KeyRange, RangeRequest, Revision};
+use model::{Event, EventKind, KeyRange, LeaseId, RangeRequest, Revision};
 use recipes::{Place, Queue, SemaphoreLimit, sharers};
-use state::{ReadError, Reader};
+use state::{DataSize, ReadError, Reader};
 
 use crate::claims::contender_limit::check_lines;
 use crate::request_size::has_few_keys;
+
+/// Maximum [weight](DataSize::weight) of all lines that are followed for one user. It bounds their memory, the work for one change, and the time to
+/// read them again.
+pub(crate) const USER_WEIGHT_MAX: i64 = if cfg!(test) { 10_000 } else { 500_000 };
+
+/// Minimum growth of the lines between two checks of that limit, because a check visits all lines.
+const CHECKED_AFTER: i64 = USER_WEIGHT_MAX / 16;
+
+/// A claim that is followed for a user. Clients can rewrite a record, or read it as another kind of claim. So the record is no part of this, but all
+/// that decides about the state is. Claims are ordered as they will hold.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct FollowedClaim {
+    pub(crate) token: Revision,
+    pub(crate) lease: LeaseId,
+    pub(crate) places: Vec<Place>,
+    pub(crate) user: String,
+}
 
 /// The contenders below one prefix.
 #[derive(Debug, Default)]
@@ -25,10 +46,12 @@ pub(crate) struct Contenders {
     /// Keys of the claims that stay after their sessions have ended: they block the queue, and no session holds them.
     ended: BTreeSet<Bytes>,
     as_of: Revision,
-    /// Records of the claims that wait here, by their tokens: in the order in which they will hold.
-    pub(crate) waiting: BTreeSet<(Revision, Bytes)>,
-    /// Number of followed claims that need these contenders.
-    watchers: usize,
+    /// [Weight](DataSize::weight) of the keys.
+    weight: i64,
+    /// Claims that wait here.
+    pub(crate) waiting: BTreeSet<Arc<FollowedClaim>>,
+    /// Number of followed claims that need these contenders, by user.
+    watchers: BTreeMap<String, usize>,
     /// Whether positions have changed since all waiting clients were notified.
     pub(crate) moved: bool,
 }
@@ -48,6 +71,8 @@ pub(crate) struct LocalContenders {
     limits: BTreeMap<Bytes, LimitAt>,
     /// Revision of the last batch followed.
     seen: Revision,
+    /// Weight that the lines may gain before the next check of [`USER_WEIGHT_MAX`].
+    room: i64,
     /// Empty queue, for prefixes that are not followed.
     nobody: Queue,
 }
@@ -75,10 +100,12 @@ impl LocalContenders {
         })
     }
 
-    /// Follows the contenders for these places from here on. Known contenders are not read again, because each of their changes has to reach the
-    /// waiting clients. If there are too many others, it follows none.
-    pub(crate) fn watch(&mut self, places: &[Place], reader: &Reader) -> Result<(), ReadError> {
-        check_lines(reader, places.iter().map(Place::line).filter(|line| !self.by_prefix.contains_key(*line)))?;
+    /// Follows the contenders for a claim from here on. Known contenders are not read again, because each of their changes has to reach the waiting
+    /// clients. If there are too many others, it follows none.
+    pub(crate) fn watch(&mut self, claim: &FollowedClaim, reader: &Reader) -> Result<(), ReadError> {
+        let FollowedClaim { places, user, .. } = claim;
+        let is_new = |place: &&Place| place.lines().iter().any(|prefix| !self.by_prefix.contains_key(prefix));
+        check_lines(reader, places.iter().filter(is_new).map(Place::line))?;
         for place in places {
             for prefix in place.lines() {
                 if !self.by_prefix.contains_key(&prefix) {
@@ -92,24 +119,71 @@ impl LocalContenders {
             }
         }
         for prefix in places.iter().flat_map(Place::lines) {
-            self.by_prefix.entry(prefix).or_default().watchers += 1;
+            let line = self.by_prefix.entry(prefix).or_default();
+            if let Some(claims) = line.watchers.get_mut(user) {
+                *claims += 1;
+            } else {
+                line.watchers.insert(user.clone(), 1);
+                self.room -= line.weight;
+            }
         }
         Ok(())
     }
 
-    /// Stops following the contenders for these places on behalf of one claim.
-    pub(crate) fn unwatch(&mut self, places: &[Place]) {
-        for prefix in places.iter().flat_map(Place::lines) {
-            if let Some(line) = self.by_prefix.get_mut(&prefix) {
-                line.watchers = line.watchers.saturating_sub(1);
+    /// Stops following the contenders on behalf of one claim.
+    pub(crate) fn unwatch(&mut self, claim: &FollowedClaim) {
+        for prefix in claim.places.iter().flat_map(Place::lines) {
+            if let Some(claims) = self.by_prefix.get_mut(&prefix).and_then(|line| line.watchers.get_mut(&claim.user)) {
+                *claims = claims.saturating_sub(1);
             }
         }
     }
 
     /// Removes the contenders that no claim needs.
     pub(crate) fn remove_unwatched(&mut self) {
-        self.by_prefix.retain(|_, line| line.watchers > 0);
+        self.by_prefix.retain(|_, line| {
+            line.watchers.retain(|_, claims| *claims > 0);
+            !line.watchers.is_empty()
+        });
         self.limits.retain(|_, at| self.by_prefix.contains_key(&at.line));
+    }
+
+    /// Whether a user may be above [`USER_WEIGHT_MAX`].
+    pub(crate) const fn needs_check(&self) -> bool {
+        self.room < 0
+    }
+
+    /// Returns the prefixes that each user has to give up to keep within [`USER_WEIGHT_MAX`]: those of the heaviest lines.
+    pub(crate) fn take_excess(&mut self) -> BTreeMap<String, BTreeSet<Bytes>> {
+        let mut by_user = BTreeMap::<&String, Vec<(i64, &Bytes)>>::new();
+        for (prefix, line) in &self.by_prefix {
+            for (user, _) in line.watchers.iter().filter(|(_, claims)| **claims > 0) {
+                by_user.entry(user).or_default().push((line.weight, prefix));
+            }
+        }
+        let (mut excess, mut heaviest) = (BTreeMap::<String, BTreeSet<Bytes>>::new(), 0);
+        for (user, mut lines) in by_user {
+            let mut total: i64 = lines.iter().map(|(weight, _)| weight).sum();
+            lines.sort_by_key(|(weight, _)| Reverse(*weight));
+            for (weight, prefix) in lines {
+                if total <= USER_WEIGHT_MAX {
+                    break;
+                }
+                total -= weight;
+                excess.entry(user.clone()).or_default().insert(prefix.clone());
+            }
+            heaviest = heaviest.max(total);
+        }
+        self.room = (USER_WEIGHT_MAX - heaviest).max(CHECKED_AFTER);
+        excess
+    }
+
+    /// Estimates the weights of all lines without reading them, because changes were missed.
+    pub(crate) fn estimate_weights(&mut self, reader: &Reader) {
+        for (prefix, line) in &mut self.by_prefix {
+            line.weight = line.weight.max(reader.size_within(&KeyRange::prefix(prefix.clone())).weight());
+        }
+        self.room = -1;
     }
 
     /// Reads everything again.
@@ -121,18 +195,24 @@ impl LocalContenders {
     }
 
     fn read_line(&mut self, prefix: &Bytes, reader: &Reader) -> Result<(), ReadError> {
+        debug_assert!(prefix.ends_with(b"/"), "`follow` finds only prefixes that end with a slash");
         let all = RangeRequest::new(KeyRange::prefix(prefix.clone()));
         let is_short = has_few_keys(reader, &all.range);
-        let read = if is_short { reader.range(&all) } else { beside_other_tasks(|| reader.range(&all)) }?;
-        let mut queue = Queue::default();
-        for kv in &read.kvs {
-            queue.join(kv);
-        }
-        let ended = read.kvs.iter().filter(|kv| recipes::is_ended(&kv.value));
-        let ended = ended.map(|kv| Bytes::copy_from_slice(&kv.key)).collect();
-        let line = self.by_prefix.entry(Bytes::copy_from_slice(prefix)).or_default();
-        (line.queue, line.ended, line.as_of, line.moved) = (queue, ended, read.revision, true);
-        Ok(())
+        let mut replace = || -> Result<(), ReadError> {
+            let read = reader.range(&all)?;
+            let mut queue = Queue::default();
+            for kv in &read.kvs {
+                queue.join(kv);
+            }
+            let ended = read.kvs.iter().filter(|kv| recipes::is_ended(&kv.value));
+            let ended = ended.map(|kv| Bytes::copy_from_slice(&kv.key)).collect();
+            let line = self.by_prefix.entry(Bytes::copy_from_slice(prefix)).or_default();
+            (line.queue, line.ended, line.as_of, line.moved) = (queue, ended, read.revision, true);
+            line.weight = read.kvs.iter().map(DataSize::of).sum::<DataSize>().weight();
+            self.room -= line.weight;
+            Ok(())
+        };
+        if is_short { replace() } else { beside_other_tasks(replace) }
     }
 
     fn read_limit(&mut self, key: &Bytes, line: &Bytes, reader: &Reader) -> Result<(), ReadError> {
@@ -158,20 +238,31 @@ impl LocalContenders {
             at.limit = (event.kind == EventKind::Put).then(|| SemaphoreLimit::read(&event.kv.value));
             touched.insert(at.line.clone());
         }
-        // The followed prefixes of this key, the longest first. Each step jumps to the greatest prefix that can still match.
-        let mut end = Bound::Included(&key[..]);
-        while let Some((prefix, line)) = self.by_prefix.range_mut::<[u8], _>((Bound::Unbounded, end)).next_back() {
-            let common = prefix.iter().zip(key).take_while(|(a, b)| a == b).count();
-            if common < prefix.len() {
-                end = Bound::Included(&key[..common]);
+        // The followed prefixes of this key, the longest first. Each step goes back by one slash at least.
+        let mut rest = &key[..];
+        while let Some((prefix, line)) = last_up_to(&mut self.by_prefix, rest) {
+            if !rest.starts_with(prefix) {
+                let common = prefix.iter().zip(rest).take_while(|(a, b)| a == b).count();
+                rest = &rest[..common];
                 continue;
             }
-            end = Bound::Excluded(&key[..common]);
-            if revision > line.as_of && (line.follow(event) || key.starts_with(&sharers(prefix))) {
-                touched.insert(prefix.clone());
+            rest = &rest[..prefix.len() - 1];
+            if revision > line.as_of {
+                let growth = DataSize::step(event).weight();
+                line.weight += growth;
+                self.room -= growth.max(0);
+                if line.follow(event) || key.starts_with(&sharers(prefix)) {
+                    touched.insert(prefix.clone());
+                }
             }
         }
     }
+}
+
+/// The last line that does not come after the part of `key` up to its last slash.
+fn last_up_to<'l>(lines: &'l mut BTreeMap<Bytes, Contenders>, key: &[u8]) -> Option<(&'l Bytes, &'l mut Contenders)> {
+    let slash = key.iter().rposition(|byte| *byte == b'/')?;
+    lines.range_mut::<[u8], _>((Bound::Unbounded, Bound::Included(&key[..=slash]))).next_back()
 }
 
 impl Contenders {

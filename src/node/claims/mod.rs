@@ -26,9 +26,10 @@ use tokio::time::Instant;
 
 use crate::claims::claim_outcome::Claim;
 use crate::claims::claimable::{Claimable, candidates};
+use crate::claims::local_contenders::FollowedClaim;
 use crate::claims::waiters::{ClaimState, ClaimToWatch, ClaimWatch, NotifyOn};
 use crate::coordination::client_wait::wait_for_clients;
-use crate::error::{Error, Unavailable};
+use crate::error::Error;
 use crate::permission_watch::PermissionWatch;
 use crate::sub_handles::Locks;
 
@@ -38,18 +39,19 @@ impl Locks<'_> {
     /// # Errors
     ///
     /// [`Rejection::RequestTooLarge`]; see [`Error`].
-    pub fn check_line(self, prefix: &Bytes) -> Result<(), Error> {
-        self.check_lines(once(prefix))
+    pub fn check_line(self, identity: &Identity, prefix: &Bytes) -> Result<(), Error> {
+        self.check_lines(identity, once(prefix))
     }
 
     /// Refuses lines that have more than [`LINE_KEYS_MAX`](crate::LINE_KEYS_MAX) keys together. Call it before a command that reads all keys with
-    /// these prefixes.
+    /// these prefixes. A line that the client may not read does not count, because the answer would show its size. The command refuses that line.
     ///
     /// # Errors
     ///
     /// [`Rejection::RequestTooLarge`]; see [`Error`].
-    pub fn check_lines<'l>(self, prefixes: impl Iterator<Item = &'l Bytes>) -> Result<(), Error> {
-        contender_limit::check_lines(&self.handle.context().reader, prefixes).map_err(Error::from)
+    pub fn check_lines<'l>(self, identity: &Identity, prefixes: impl Iterator<Item = &'l Bytes>) -> Result<(), Error> {
+        let readable = prefixes.filter(|prefix| self.permit_line(identity, prefix).is_ok());
+        contender_limit::check_lines(&self.handle.context().reader, readable).map_err(Error::from)
     }
 
     /// Refuses a client that lacks the right to one of the keys of a claim.
@@ -122,7 +124,7 @@ impl Locks<'_> {
             if is_own && has_place {
                 return Box::pin(self.handle.elections().wait_for_turn(
                     &mut permission,
-                    is_own,
+                    true,
                     prefix,
                     lease,
                     self.handle.revision(),
@@ -142,7 +144,7 @@ impl Locks<'_> {
         drop(auth);
         let news = news(&mut watched, known, deadline);
         let state = if is_own && has_place && !claim.is_held() {
-            self.wait_in_line(&mut permission, is_own, &claim, news).await?
+            self.wait_in_line(&mut permission, true, &claim, news).await?
         } else {
             let may_read = |rights: &Rights| rights.may_with_key(Right::Read, &claim.record);
             permission.during(may_read, self.handle.sessions().while_renewing(identity, lease, news)).await?
@@ -159,11 +161,14 @@ impl Locks<'_> {
     /// # Errors
     ///
     /// See [`Error`].
-    pub async fn wait_until_decided(self, claim: &Claim) -> Result<(), Error> {
-        let mut watched = self.watch_claim(claim, NotifyOn::Decision).await?;
-        // A closed channel means that the member stops.
-        let decided = watched.state.wait_for(is_decided).await.map(drop);
-        decided.map_err(|_stopped| Unavailable::Stopped.into())
+    pub async fn wait_until_decided(self, identity: &Identity, claim: &Claim) -> Result<(), Error> {
+        // After a channel has closed, the next request returns the reason, if it still applies.
+        loop {
+            let mut watched = self.watch_claim(identity, claim, NotifyOn::Decision).await?;
+            if watched.state.wait_for(is_decided).await.is_ok() {
+                return Ok(());
+            }
+        }
     }
 
     /// Waits for a change of the client's own claim, and renews its session. If the client loses the right to the claim meanwhile, the request is
@@ -203,10 +208,15 @@ impl Locks<'_> {
         }
     }
 
-    async fn watch_claim(self, claim: &Claim, notify_on: NotifyOn) -> Result<ClaimWatch, Error> {
-        let (record, places) = (claim.record.clone(), claim.places.clone());
-        let (lease, token, seen_at) = (claim.lease, claim.token, claim.revision);
-        let followed = ClaimToWatch { record, places, lease, token, seen_at, notify_on };
+    /// Refuses a client that may not read all keys of a line.
+    fn permit_line(self, identity: &Identity, prefix: &Bytes) -> Result<(), Rejection> {
+        self.handle.auth().permit_read(identity, &KeyRange::prefix(prefix.clone()))
+    }
+
+    async fn watch_claim(self, identity: &Identity, claim: &Claim, notify_on: NotifyOn) -> Result<ClaimWatch, Error> {
+        let (places, user, seen_at) = (claim.places.clone(), identity.user.clone(), claim.revision);
+        let claim = FollowedClaim { token: claim.token, lease: claim.lease, places, user };
+        let followed = ClaimToWatch { claim, seen_at, notify_on };
         self.handle.inner().waiters.watch(followed).await
     }
 
@@ -225,6 +235,8 @@ impl Locks<'_> {
         let record = read.kvs.into_iter().next().filter(|record| !recipes::is_ended(&record.value));
         let Some(record) = record else { return Ok(None) };
         let places = thing.places(&ClaimRecord::read(&record.value));
+        // A client can have written the record, and the waiters task reads its lines with all rights.
+        places.iter().try_for_each(|place| self.permit_line(identity, place.line()))?;
         let Some(key) = places.first().map(|place| place.key(lease)) else { return Ok(None) };
         let mut token = record.create_revision;
         if key != record_key {
@@ -235,7 +247,7 @@ impl Locks<'_> {
         // A claim's key names its session. The lease that the key is attached to can be another one.
         let claimed = Claimed { key, token, lease, value: record.value, status: ClaimStatus::Granted, holder: None };
         let mut claim = Claim::new(record_key, places, claimed, read.revision);
-        let watched = self.watch_claim(&claim, notify_on).await?;
+        let watched = self.watch_claim(identity, &claim, notify_on).await?;
         let Some(status) = *watched.state.borrow() else { return Ok(None) };
         claim.status = status;
         if !claim.is_held() {
@@ -261,7 +273,7 @@ fn rights_to(claim: &Claim) -> impl Fn(&Rights) -> Result<(), Rejection> {
 }
 
 /// Waits until the claim is decided, or until the number of claims before it differs from `known`, at most until `deadline`. If the channel closes
-/// without a change, the member stops. That counts as a timeout.
+/// without a change, the member stops or the user follows too many contenders. That counts as a timeout.
 async fn news(watched: &mut ClaimWatch, known: Option<usize>, deadline: Instant) -> ClaimState {
     let is_news = |state: &ClaimState| match (state, known) {
         (Some(ClaimStatus::Queued { ahead }), Some(known)) => *ahead != known,

@@ -1,8 +1,9 @@
 //! Candidacies in priority elections, and waits for leadership.
 //!
-//! The recipe chooses the next leader. A waiting candidate follows the keys of the election, as at a barrier, so any member can serve it.
+//! The recipe chooses the next leader. The waiting candidates at a member share one follower of the keys, so any member can serve them.
 //! Clients see a candidacy as a claim, as in other elections.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -14,6 +15,7 @@ use tokio::time::Instant;
 use crate::claims::claim_guard::GiveBack;
 use crate::claims::claim_outcome::{Claim, ClaimOutcome};
 use crate::claims::claimable::candidates;
+use crate::coordination::key_follower::Keys;
 use crate::error::Error;
 use crate::permission_watch::PermissionWatch;
 use crate::sub_handles::Elections;
@@ -75,7 +77,7 @@ impl Elections<'_> {
     ) -> Result<Option<Claim>, Error> {
         let range = KeyRange::prefix(prefix.clone());
         let read = self.handle.range(identity, RangeRequest { serializable: true, ..RangeRequest::new(range) }).await?;
-        Ok(candidacy_in(prefix, &read.kvs, read.revision, lease))
+        Ok(Standings::of(prefix, &read.kvs).candidacy(lease, read.revision))
     }
 
     /// Waits as [`Self::wait_to_lead`] does, for the owner of the candidacy, and renews its session. If the client loses the right to the
@@ -119,27 +121,36 @@ impl Elections<'_> {
         since: Revision,
         wait: Duration,
     ) -> Result<Option<Claim>, Error> {
-        let mut last = None;
-        let turn = self.handle.wait_since(identity, KeyRange::prefix(prefix.clone()), since, wait, |keys| {
-            last = candidacy_in(prefix, keys.iter(), keys.revision(), lease);
-            let waits = last.as_ref().is_some_and(|claim| !claim.is_held() && claim.holder.is_some());
-            (!waits).then_some(())
-        });
-        turn.await?;
-        Ok(last)
+        let election = prefix.clone();
+        let summarise = move |keys: &Keys| Standings::of(&election, keys.iter());
+        let is_met = move |now: &Standings| !now.has_waiting(lease);
+        let (revision, now) = self.handle.wait_together(identity, prefix, since, wait, summarise, is_met).await?;
+        Ok(now.candidacy(lease, revision))
     }
 }
 
-/// Finds the candidacy of a session in the keys of the election.
-fn candidacy_in<'k>(
-    prefix: &Bytes,
-    keys: impl IntoIterator<Item = &'k KeyValue>,
-    revision: Revision,
-    lease: LeaseId,
-) -> Option<Claim> {
-    let Ranking { line, term, .. } = Ranking::of(prefix, keys);
-    let ahead = line.iter().position(|kv| kv.lease == lease)?;
-    Some(candidacy(line[ahead].clone(), ahead, term.map(|term| (line[0].clone(), term)), revision))
+/// The ranking of an election, with the place of each session.
+struct Standings {
+    ranking: Ranking,
+    places: BTreeMap<LeaseId, usize>,
+}
+
+impl Standings {
+    fn of<'k>(prefix: &Bytes, keys: impl IntoIterator<Item = &'k KeyValue>) -> Self {
+        let ranking = Ranking::of(prefix, keys);
+        Self { places: ranking.line.iter().map(|kv| kv.lease).zip(0..).collect(), ranking }
+    }
+
+    /// Whether a session waits behind a leader.
+    fn has_waiting(&self, lease: LeaseId) -> bool {
+        self.ranking.term.is_some() && self.places.get(&lease).is_some_and(|ahead| *ahead > 0)
+    }
+
+    /// Finds the candidacy of a session.
+    fn candidacy(&self, lease: LeaseId, revision: Revision) -> Option<Claim> {
+        let (Ranking { line, term, .. }, ahead) = (&self.ranking, *self.places.get(&lease)?);
+        Some(candidacy(line[ahead].clone(), ahead, term.map(|term| (line[0].clone(), term)), revision))
+    }
 }
 
 /// Returns a candidacy in the form of a claim. During a vacancy there is no leader, and all candidates wait.

@@ -7,7 +7,10 @@
 //!
 //! Invariants: a claim is in the `waiting` of each of its resources while its last notification was that it waits; a claim that was notified of its
 //! loss is no longer followed.
+//!
+//! The lines of one user have a limit. Beyond it, the task closes the channels of the user's claims in the heaviest lines.
 
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::ready;
 use std::ops::Bound;
@@ -16,17 +19,19 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
+use consensus::beside_other_tasks;
 use model::{AppliedBatch, Event, EventKind, LeaseId, Revision};
 use recipes::{ClaimStatus, Place};
-use state::{ReadError, Reader};
+use state::Reader;
 use tokio::sync::{mpsc, oneshot, watch as latest};
 use tokio::task::yield_now;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
-use crate::claims::local_contenders::LocalContenders;
+use crate::claims::local_contenders::{FollowedClaim, LocalContenders};
 use crate::claims::session_feed::{SessionFeed, SessionFeeds};
 use crate::context::Context;
 use crate::error::{Error, Unavailable};
+use crate::handle::KEYS_AT_ONCE;
 use crate::inbox::{Fact, FactReceiver};
 use crate::metrics::Metrics;
 use crate::tasks::Tasks;
@@ -43,26 +48,32 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 /// Number of places after which a sweep lets changes, requests and other tasks go first.
 const SWEPT_AT_ONCE: usize = 4096;
 
+/// Error of a wait that the task has ended, because its user follows too many contenders.
+pub(crate) const TOO_MANY_CONTENDERS: Error = Error::LimitReached("followed claims");
+
 /// Status of a claim. `None`: the claim was released or is broken, or its session ended. No status follows.
 pub(crate) type ClaimState = Option<ClaimStatus>;
 
 /// Watch of a claim.
 #[derive(Debug)]
 pub(crate) struct ClaimWatch {
-    /// State of the claim. The channel closes after `None`.
+    /// State of the claim. The channel closes after `None`, and also for [`TOO_MANY_CONTENDERS`] and when the member stops.
     pub(crate) state: latest::Receiver<ClaimState>,
     /// Key of the first claim in the line in which it waits.
     pub(crate) head: Option<Bytes>,
 }
 
+impl ClaimWatch {
+    /// Whether the task no longer follows the claim.
+    pub(crate) fn is_closed(&self) -> bool {
+        self.state.has_changed().is_err()
+    }
+}
+
 /// Request to follow a claim.
 #[derive(Clone, Debug)]
 pub(crate) struct ClaimToWatch {
-    /// Key of its record.
-    pub(crate) record: Bytes,
-    pub(crate) places: Vec<Place>,
-    pub(crate) lease: LeaseId,
-    pub(crate) token: Revision,
+    pub(crate) claim: FollowedClaim,
     /// Revision at which the claim was read.
     pub(crate) seen_at: Revision,
     pub(crate) notify_on: NotifyOn,
@@ -78,7 +89,7 @@ pub(crate) enum NotifyOn {
 }
 
 enum Request {
-    Claim { claim: ClaimToWatch, answer: oneshot::Sender<Result<ClaimWatch, ReadError>> },
+    Claim { claim: ClaimToWatch, answer: oneshot::Sender<Result<ClaimWatch, Error>> },
     Session { lease: LeaseId, answer: oneshot::Sender<SessionFeed> },
 }
 
@@ -93,7 +104,7 @@ impl WaitersHandle {
     pub(crate) async fn watch(&self, claim: ClaimToWatch) -> Result<ClaimWatch, Error> {
         let (answer, answered) = oneshot::channel();
         self.requests.send(Request::Claim { claim, answer }).await.map_err(|_| Unavailable::Stopped)?;
-        answered.await.map_err(|_| Unavailable::Stopped)?.map_err(Error::from)
+        answered.await.map_err(|_| Unavailable::Stopped)?
     }
 
     /// Opens a feed of a session. It begins at a revision before the answer.
@@ -105,9 +116,6 @@ impl WaitersHandle {
 }
 
 struct Waiter {
-    places: Vec<Place>,
-    lease: LeaseId,
-    token: Revision,
     state: latest::Sender<ClaimState>,
     /// Time at which the first follower came.
     since: Instant,
@@ -118,14 +126,13 @@ struct Waiter {
 /// The task.
 pub(crate) struct Waiters {
     contenders: LocalContenders,
-    /// Followed claims, by the keys of their records.
-    waiters: BTreeMap<Bytes, Waiter>,
-    /// Keys of the claims' records, by the keys of their places.
-    records: BTreeMap<Bytes, Bytes>,
+    waiters: BTreeMap<Arc<FollowedClaim>, Waiter>,
+    /// The same claims, by the keys of their places.
+    by_key: BTreeMap<Bytes, BTreeSet<Arc<FollowedClaim>>>,
     /// Prefixes with moves whose waiting claims the sweep has not yet added to `due`.
     moved: Vec<Bytes>,
     /// Claims that the sweep has yet to notify, as in `waiting`. A claim on several resources is here once.
-    due: BTreeSet<(Revision, Bytes)>,
+    due: BTreeSet<Arc<FollowedClaim>>,
     feeds: SessionFeeds,
     reader: Reader,
     metrics: Arc<Metrics>,
@@ -146,7 +153,7 @@ fn waiters(reader: Reader, metrics: Arc<Metrics>, facts: FactReceiver) -> (Waite
     let waiters = Waiters {
         contenders: LocalContenders::default(),
         waiters: BTreeMap::new(),
-        records: BTreeMap::new(),
+        by_key: BTreeMap::new(),
         moved: Vec::new(),
         due: BTreeSet::new(),
         feeds: SessionFeeds::default(),
@@ -173,7 +180,10 @@ impl Waiters {
                 biased;
                 fact = self.facts.recv() => match fact {
                     Some(Fact::Applied(batch)) => self.follow(&batch),
-                    Some(Fact::Missed) => self.look_at_state(),
+                    Some(Fact::Missed) => {
+                        beside_other_tasks(|| self.look_at_state());
+                        self.answer_queued(&mut next);
+                    }
                     None => return,
                 },
                 Some(request) = self.requests.recv(), if next.is_none() => next = Some(request),
@@ -188,9 +198,20 @@ impl Waiters {
         }
     }
 
+    /// Answers the queued requests up to one that is ahead of this task. Otherwise they would wait as long as the task keeps missing changes.
+    fn answer_queued(&mut self, next: &mut Option<Request>) {
+        for _ in 0..REQUESTS_MAX {
+            *next = next.take().or_else(|| self.requests.try_recv().ok());
+            let Some(request) = next.take_if(|request| !self.is_behind(request)) else { return };
+            self.answer(request);
+        }
+    }
+
     fn is_behind(&self, request: &Request) -> bool {
         match request {
-            Request::Claim { claim, .. } => self.contenders.is_behind(&claim.places, claim.seen_at),
+            Request::Claim { claim: ClaimToWatch { claim, seen_at, .. }, .. } => {
+                self.contenders.is_behind(&claim.places, *seen_at)
+            }
             Request::Session { .. } => false,
         }
     }
@@ -203,58 +224,74 @@ impl Waiters {
         }
     }
 
-    fn register(&mut self, claim: ClaimToWatch) -> Result<ClaimWatch, ReadError> {
-        let ClaimToWatch { record, places, lease, token, seen_at: _, notify_on } = claim;
+    fn register(&mut self, ClaimToWatch { claim, notify_on, .. }: ClaimToWatch) -> Result<ClaimWatch, Error> {
         let wants_moves = notify_on == NotifyOn::Moves;
-        if let Some(waiter) = self.waiters.get_mut(&record).filter(|waiter| waiter.token == token) {
-            // Clients can rewrite a record, or read it as another kind of claim. That must neither get this state nor end this wait.
-            if waiter.places != places {
-                self.contenders.watch(&places, &self.reader)?;
-                let (_, state) = latest::channel(claim_state(&mut self.contenders, &places, lease, token));
-                let head = self.first_before(&places, lease);
-                self.contenders.unwatch(&places);
-                return Ok(ClaimWatch { state, head });
-            }
+        if let Some(waiter) = self.waiters.get_mut(&claim) {
             waiter.notifies_moves |= wants_moves;
             let state = waiter.state.subscribe();
-            return Ok(ClaimWatch { state, head: self.first_before(&places, lease) });
+            return Ok(ClaimWatch { state, head: self.first_before(&claim) });
         }
-        self.contenders.watch(&places, &self.reader)?;
-        let state = claim_state(&mut self.contenders, &places, lease, token);
-        // The end of a claim does not end a later claim of the same session.
-        if state.is_some() && self.waiters.contains_key(&record) {
-            self.lose(&record);
-        }
+        self.contenders.watch(&claim, &self.reader)?;
+        let state = claim_state(&mut self.contenders, &claim);
         let (sender, receiver) = latest::channel(state);
-        let watched = ClaimWatch { state: receiver, head: self.first_before(&places, lease) };
+        let watched = ClaimWatch { state: receiver, head: self.first_before(&claim) };
         if state.is_none() {
-            self.contenders.unwatch(&places);
+            self.contenders.unwatch(&claim);
+            self.keep_limit();
             return Ok(watched);
         }
-        let record = Bytes::copy_from_slice(&record);
-        for place in &places {
-            self.records.insert(place.key(lease), record.clone());
+        let claim = Arc::new(claim);
+        for place in &claim.places {
+            self.by_key.entry(place.key(claim.lease)).or_default().insert(Arc::clone(&claim));
             if let (Some(ClaimStatus::Queued { .. }), Some(line)) =
                 (state, self.contenders.by_prefix.get_mut(place.line()))
             {
-                line.waiting.insert((token, record.clone()));
+                line.waiting.insert(Arc::clone(&claim));
             }
         }
-        let since = Instant::now();
-        self.waiters.insert(record, Waiter { places, lease, token, state: sender, since, notifies_moves: wants_moves });
-        Ok(watched)
+        self.waiters.insert(claim, Waiter { state: sender, since: Instant::now(), notifies_moves: wants_moves });
+        self.keep_limit();
+        if watched.is_closed() { Err(TOO_MANY_CONTENDERS) } else { Ok(watched) }
+    }
+
+    /// Stops following the claims in the heaviest lines of each user who is above the limit.
+    fn keep_limit(&mut self) {
+        if !self.contenders.needs_check() {
+            return;
+        }
+        beside_other_tasks(|| {
+            let excess = self.contenders.take_excess();
+            let is_excess = |claim: &&Arc<FollowedClaim>| {
+                let mut lines = claim.places.iter().flat_map(Place::lines);
+                excess.get(&claim.user).is_some_and(|excess| lines.any(|line| excess.contains(&line)))
+            };
+            let claims: Vec<_> = self.waiters.keys().filter(is_excess).cloned().collect();
+            for claim in claims {
+                self.forget(&claim);
+            }
+            self.contenders.remove_unwatched();
+        });
     }
 
     /// The first key of a queue that this claim waits in.
-    fn first_before(&self, places: &[Place], lease: LeaseId) -> Option<Bytes> {
+    fn first_before(&self, claim: &FollowedClaim) -> Option<Bytes> {
         let first = |place: &Place| {
             let head = self.contenders.by_prefix.get(place.line())?.queue.head()?;
-            Some(head.key.clone()).filter(|head| *head != place.key(lease))
+            Some(head.key.clone()).filter(|head| *head != place.key(claim.lease))
         };
-        places.iter().find_map(first)
+        claim.places.iter().find_map(first)
     }
 
     fn follow(&mut self, batch: &AppliedBatch) {
+        if batch.changes.iter().map(|change| change.events.len()).sum::<usize>() > KEYS_AT_ONCE {
+            beside_other_tasks(|| self.follow_events(batch));
+        } else {
+            self.follow_events(batch);
+        }
+        self.keep_limit();
+    }
+
+    fn follow_events(&mut self, batch: &AppliedBatch) {
         self.feeds.follow(batch);
         self.contenders.seen(batch.revision);
         if self.contenders.by_prefix.is_empty() {
@@ -265,11 +302,12 @@ impl Waiters {
             for event in change.events.iter() {
                 self.contenders.follow(event, change.revision, &mut touched);
                 if let Some(gone) = event.previous.as_ref().filter(|_| is_end(event))
-                    && let Some(record) = self.records.get(&gone.key)
-                    && self.waiters.get(record).is_some_and(|waiter| waiter.token == gone.create_revision)
+                    && let Some(claims) = self.by_key.get(&gone.key)
                 {
-                    let record = record.clone();
-                    self.lose(&record);
+                    let lost = claims.iter().filter(|claim| claim.token == gone.create_revision);
+                    for claim in lost.cloned().collect::<Vec<_>>() {
+                        self.lose(&claim);
+                    }
                 }
             }
         }
@@ -282,60 +320,64 @@ impl Waiters {
         }
     }
 
-    /// Notifies the waiting claims of a resource, oldest first, until [`NOTIFIED_AT_ONCE`] of them still wait. `waiting_sets` has the records of
-    /// the claims on several resources that were notified of this change already.
-    fn notify_front(&mut self, prefix: &Bytes, waiting_sets: &mut BTreeSet<Bytes>) {
+    /// Notifies the waiting claims of a resource, oldest first, until [`NOTIFIED_AT_ONCE`] of them still wait. `waiting_sets` has the claims on
+    /// several resources that were notified of this change already.
+    fn notify_front(&mut self, prefix: &Bytes, waiting_sets: &mut BTreeSet<Arc<FollowedClaim>>) {
         let mut after = Bound::Unbounded;
         let mut still_waiting = 0;
         while still_waiting < NOTIFIED_AT_ONCE {
             let Some(line) = self.contenders.by_prefix.get(prefix) else { return };
-            let next = line.waiting.range((after, Bound::Unbounded)).next().cloned();
-            let Some((token, record)) = next else { return };
-            if waiting_sets.contains(&record) {
+            let next = line.waiting.range::<Arc<FollowedClaim>, _>((after, Bound::Unbounded)).next().cloned();
+            let Some(claim) = next else { return };
+            if waiting_sets.contains(&claim) {
                 still_waiting += 1;
-            } else if let Some((ClaimStatus::Queued { .. }, places)) = self.notify_one(&record) {
+            } else if let Some(ClaimStatus::Queued { .. }) = self.notify_one(&claim) {
                 still_waiting += 1;
-                if places > 1 {
-                    waiting_sets.insert(record.clone());
+                if claim.places.len() > 1 {
+                    waiting_sets.insert(Arc::clone(&claim));
                 }
             }
-            after = Bound::Excluded((token, record));
+            after = Bound::Excluded(claim);
         }
     }
 
-    /// Notifies the followers of one claim. Returns its status and the number of its places, unless it is lost.
-    fn notify_one(&mut self, record: &Bytes) -> Option<(ClaimStatus, usize)> {
-        let waiter = self.waiters.get(record)?;
-        let places = waiter.places.len();
-        let state = claim_state(&mut self.contenders, &waiter.places, waiter.lease, waiter.token);
+    /// Notifies the followers of one claim, and returns its state.
+    fn notify_one(&mut self, claim: &FollowedClaim) -> ClaimState {
+        let waiter = self.waiters.get(claim)?;
+        let state = claim_state(&mut self.contenders, claim);
         match state {
-            None => self.lose(record),
+            None => self.lose(claim),
             Some(ClaimStatus::Granted) => {
                 if waiter.is_waiting() {
                     self.metrics.claim_waits.observe(waiter.since.elapsed());
                 }
                 waiter.notify(state);
-                stop_waiting(&mut self.contenders, waiter, record);
+                stop_waiting(&mut self.contenders, claim);
             }
             Some(ClaimStatus::Queued { .. }) => waiter.notify(state),
         }
-        Some((state?, places))
+        state
     }
 
     /// Notifies the followers of a claim that was lost, and removes it.
-    fn lose(&mut self, record: &Bytes) {
-        if let Some(waiter) = self.forget(record) {
+    fn lose(&mut self, claim: &FollowedClaim) {
+        if let Some(waiter) = self.forget(claim) {
             waiter.state.send_replace(None);
         }
     }
 
-    fn forget(&mut self, record: &Bytes) -> Option<Waiter> {
-        let waiter = self.waiters.remove(record)?;
-        stop_waiting(&mut self.contenders, &waiter, record);
-        for place in &waiter.places {
-            self.records.remove(&place.key(waiter.lease));
+    fn forget(&mut self, claim: &FollowedClaim) -> Option<Waiter> {
+        let waiter = self.waiters.remove(claim)?;
+        stop_waiting(&mut self.contenders, claim);
+        for place in &claim.places {
+            if let Entry::Occupied(mut claims) = self.by_key.entry(place.key(claim.lease)) {
+                claims.get_mut().remove(claim);
+                if claims.get().is_empty() {
+                    claims.remove();
+                }
+            }
         }
-        self.contenders.unwatch(&waiter.places);
+        self.contenders.unwatch(claim);
         Some(waiter)
     }
 
@@ -343,22 +385,25 @@ impl Waiters {
     fn look_at_state(&mut self) {
         self.facts.known(self.reader.applied().map(|applied| applied.index));
         self.feeds.miss();
+        self.contenders.estimate_weights(&self.reader);
+        self.keep_limit();
         if let Err(error) = self.contenders.reload(&self.reader) {
             tracing::error!(?error, "cannot read the claims on a lock; waiting clients must repeat their requests");
-            (self.contenders, self.waiters, self.records) =
+            (self.contenders, self.waiters, self.by_key) =
                 (LocalContenders::default(), BTreeMap::new(), BTreeMap::new());
         }
-        let records: Vec<Bytes> = self.waiters.keys().cloned().collect();
-        for record in records {
-            self.notify_one(&record);
+        let claims: Vec<_> = self.waiters.keys().cloned().collect();
+        for claim in claims {
+            self.notify_one(&claim);
         }
+        self.keep_limit();
     }
 
     fn begin_sweep(&mut self) {
         let closed = self.waiters.iter().filter(|(_, waiter)| waiter.state.is_closed());
-        let closed: Vec<Bytes> = closed.map(|(record, _)| record.clone()).collect();
-        for record in closed {
-            self.forget(&record);
+        let closed: Vec<_> = closed.map(|(claim, _)| Arc::clone(claim)).collect();
+        for claim in closed {
+            self.forget(&claim);
         }
         let waiting = self.waiters.values().filter(|waiter| waiter.is_waiting()).count();
         self.metrics.claims_waiting.store(waiting as u64, Ordering::Relaxed);
@@ -382,11 +427,10 @@ impl Waiters {
                 let Some(line) = self.contenders.by_prefix.get(&prefix) else { continue };
                 places += line.waiting.len();
                 self.due.extend(line.waiting.iter().cloned());
-            } else if let Some((_, record)) = self.due.pop_first() {
-                let waiter = self.waiters.get(&record);
-                places += waiter.map_or(1, |waiter| waiter.places.len());
-                if waiter.is_some_and(Waiter::is_queued) {
-                    self.notify_one(&record);
+            } else if let Some(claim) = self.due.pop_first() {
+                places += claim.places.len();
+                if self.waiters.get(&claim).is_some_and(Waiter::is_queued) {
+                    self.notify_one(&claim);
                 }
             } else {
                 return;
@@ -401,10 +445,10 @@ fn is_end(event: &Event) -> bool {
 }
 
 /// State of a claim: that of its place with most contenders ahead.
-fn claim_state(contenders: &mut LocalContenders, places: &[Place], lease: LeaseId, token: Revision) -> ClaimState {
-    let mut state = ClaimStatus::Granted;
-    for place in places {
-        let key = place.key(lease);
+fn claim_state(contenders: &mut LocalContenders, claim: &FollowedClaim) -> ClaimState {
+    let (mut state, token) = (ClaimStatus::Granted, claim.token);
+    for place in &claim.places {
+        let key = place.key(claim.lease);
         let is_there = contenders.by_prefix.get(place.line()).is_some_and(|line| line.has(token, &key));
         if !is_there {
             return None;
@@ -419,10 +463,10 @@ fn claim_state(contenders: &mut LocalContenders, places: &[Place], lease: LeaseI
     Some(state)
 }
 
-fn stop_waiting(contenders: &mut LocalContenders, waiter: &Waiter, record: &Bytes) {
-    for place in &waiter.places {
+fn stop_waiting(contenders: &mut LocalContenders, claim: &FollowedClaim) {
+    for place in &claim.places {
         if let Some(line) = contenders.by_prefix.get_mut(place.line()) {
-            line.waiting.remove(&(waiter.token, record.clone()));
+            line.waiting.remove(claim);
         }
     }
 }

@@ -4,10 +4,11 @@ use model::{
     Command, DeleteRequest, Identity, KeyRange, LogId, LogIndex, Op, Proposal, PutRequest, Rejection, Term, TxnRequest,
 };
 use recipes::{PLACES_MAX, contender_key};
-use state::{Entry, Machine, MemoryPlace, Payload};
+use state::{Machine, MemoryPlace, Payload};
 
 use super::*;
 use crate::LINE_KEYS_MAX;
+use crate::claims::local_contenders::USER_WEIGHT_MAX;
 use crate::inbox::{FactSender, facts};
 
 const LINE: &[u8] = b"/locks/a/";
@@ -41,13 +42,18 @@ impl Rig {
         let log_id = LogId { term: Term::new(1), index: LogIndex::new(self.next) };
         self.next += 1;
         let proposal = Proposal { id: self.next, proposed_at_ms: 0, identity: Identity::default(), command };
-        let entry = Entry { log_id, payload: Payload::Command(proposal.encode()) };
+        let entry = state::Entry { log_id, payload: Payload::Command(proposal.encode()) };
         Arc::new(self.machine.apply(vec![entry]).unwrap().batch)
     }
 
     fn enqueue(&mut self, lease: i64) -> Arc<AppliedBatch> {
         let key = contender_key(&Bytes::from_static(LINE), LeaseId::new(lease));
         self.apply(Command::Put(PutRequest { key, ..PutRequest::default() }))
+    }
+
+    fn put(&mut self, key: String, kib: i64) -> Arc<AppliedBatch> {
+        let value = vec![0; usize::try_from(kib).unwrap() * 1024].into();
+        self.apply(Command::Put(PutRequest { key: key.into(), value, ..PutRequest::default() }))
     }
 
     fn release(&mut self, lease: i64) -> Arc<AppliedBatch> {
@@ -58,16 +64,22 @@ impl Rig {
 
 /// A claim that a request made and read at `revision`.
 fn claim(lease: i64, revision: Revision) -> ClaimToWatch {
-    let (prefix, lease) = (Bytes::from_static(LINE), LeaseId::new(lease));
-    let record = contender_key(&prefix, lease);
-    ClaimToWatch {
-        record,
-        places: vec![Place::Mutex { prefix }],
-        lease,
-        token: revision,
-        seen_at: revision,
-        notify_on: NotifyOn::Decision,
-    }
+    claim_on(vec![Place::Mutex { prefix: Bytes::from_static(LINE) }], lease, revision)
+}
+
+fn claim_on(places: Vec<Place>, lease: i64, revision: Revision) -> ClaimToWatch {
+    let claim = FollowedClaim { token: revision, lease: LeaseId::new(lease), places, user: String::new() };
+    ClaimToWatch { claim, seen_at: revision, notify_on: NotifyOn::Decision }
+}
+
+/// Makes a claim that waits behind a holder in the line of `prefix`, and follows it for `user`.
+fn wait_in(rig: &mut Rig, waiters: &mut Waiters, prefix: &str, user: &str) -> ClaimWatch {
+    waiters.follow(&rig.put(format!("{prefix}1"), 0));
+    let made = rig.put(format!("{prefix}2"), 0);
+    waiters.follow(&made);
+    let mut waits = claim_on(vec![Place::Mutex { prefix: prefix.to_owned().into() }], 2, made.revision);
+    waits.claim.user = user.to_owned();
+    waiters.register(waits).unwrap()
 }
 
 /// A claim that joins the line during a hand-off, at a newer revision than this task has seen, does not delay the hand-off until the next sweep.
@@ -137,7 +149,7 @@ async fn a_claim_on_too_many_contenders_is_refused() {
     }
     let on = |lines: &[Bytes]| {
         let places = lines.iter().map(|prefix| Place::Mutex { prefix: prefix.clone() }).collect();
-        ClaimToWatch { places, ..claim(1, Revision::FIRST) }
+        claim_on(places, 1, Revision::FIRST)
     };
     let refused = handle.watch(on(&lines)).await.map(|watched| watched.head);
     assert_eq!(refused, Err(Rejection::RequestTooLarge.into()));
@@ -159,7 +171,7 @@ async fn a_sweep_notifies_each_lock_set_once_and_in_parts() {
     for lease in (1..).take(SETS) {
         let made = rig.apply(for_keys(lease, |key| Op::Put(PutRequest { key, ..PutRequest::default() })));
         waiters.follow(&made);
-        let set = ClaimToWatch { places: places.clone(), ..claim(lease, made.revision) };
+        let set = claim_on(places.clone(), lease, made.revision);
         followed.push(waiters.register(set).unwrap().state);
     }
     let release = for_keys(1, |key| Op::Delete(DeleteRequest { range: KeyRange::Single(key), prev_kv: false }));
@@ -185,8 +197,61 @@ async fn a_record_with_other_places_neither_shares_nor_ends_the_state_of_a_claim
     let own = handle.watch(claim(1, made.revision)).await.unwrap().state;
     for (prefix, state) in [("/other/", None), ("/locks/a/", Some(ClaimStatus::Granted))] {
         let mut forged = claim(1, made.revision);
-        forged.places.push(Place::Mutex { prefix: prefix.into() });
+        forged.claim.places.push(Place::Mutex { prefix: prefix.into() });
         assert_eq!(*handle.watch(forged).await.unwrap().state.borrow(), state);
         assert_eq!(*own.borrow(), Some(ClaimStatus::Granted));
+    }
+}
+
+#[tokio::test]
+async fn claims_with_the_same_key_are_all_lost_with_it() {
+    let (mut rig, _handle, mut waiters) = prepare();
+    let made = rig.enqueue(1);
+    waiters.follow(&made);
+    let mut twice = claim(1, made.revision);
+    twice.claim.places.push(Place::Mutex { prefix: LINE.into() });
+    let followed = [claim(1, made.revision), twice].map(|claim| waiters.register(claim).unwrap().state);
+    waiters.follow(&rig.release(1));
+    assert_eq!(followed.map(|state| *state.borrow()), [None, None]);
+    assert!(waiters.by_key.is_empty());
+}
+
+#[tokio::test]
+async fn a_key_joins_all_its_lines_among_similar_ones() {
+    let (mut rig, _handle, mut waiters) = prepare();
+    let prefixes = ["/", "/a/", "/a//", "/a/ba/", "/a/bba/", "/a/bbb/", "/a/bbb/a/", "/a/bbb/c/", "/a/bbc/", "b/"];
+    let _followed = prefixes.map(|prefix| wait_in(&mut rig, &mut waiters, prefix, ""));
+    for key in ["/a/bbbb", "/a/bbb/", "/a/bbb/b/x", "/a/bbb/c/d/e", "/a///", "/b", "b", "c/"] {
+        let made = rig.put(key.to_owned(), 0);
+        waiters.follow(&made);
+        for prefix in prefixes {
+            let has_joined = waiters.contenders.by_prefix[prefix.as_bytes()].has(made.revision, &key.into());
+            assert_eq!(has_joined, key.starts_with(prefix), "{key} in {prefix}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn lines_that_grow_beyond_the_limit_end_the_heaviest_waits_of_their_user_alone() {
+    for is_missed in [false, true] {
+        let (mut rig, _handle, mut waiters) = prepare();
+        let lines = [("/a/", "a"), ("/a/x/", "a"), ("/a/small/", "a"), ("/b/", "b")];
+        let followed = lines.map(|(prefix, user)| wait_in(&mut rig, &mut waiters, prefix, user));
+        for (nth, prefix) in (0..7).flat_map(|nth| [(nth, "/a/x/"), (nth, "/b/")]) {
+            let made = rig.put(format!("{prefix}large{nth}"), USER_WEIGHT_MAX / 10);
+            if !is_missed {
+                waiters.follow(&made);
+            }
+        }
+        if is_missed {
+            waiters.look_at_state();
+        }
+        assert_eq!(followed.each_ref().map(ClaimWatch::is_closed), [true, false, false, false]);
+        assert!(!waiters.contenders.by_prefix.contains_key(&b"/a/"[..]));
+
+        // The claim in the outer line was the second write.
+        let mut again = claim_on(vec![Place::Mutex { prefix: "/a/".into() }], 2, Revision::FIRST.next().next());
+        again.claim.user = "a".to_owned();
+        assert_eq!(waiters.register(again).err(), Some(TOO_MANY_CONTENDERS));
     }
 }

@@ -11,9 +11,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use consensus::beside_other_tasks;
-use model::{Event, EventKind, Identity, KeyRange, KeyValue, RangeRequest, Rejection, Revision, Right, Rights};
+use model::{Event, EventKind, Identity, KeyRange, KeyValue, RangeRequest, Revision, Right, Rights, namespace_of};
 use tokio::time::{Instant, timeout};
-use watch::{Selection, WatchMessage, WatchRequest, WatchStream};
+use watch::{ReaderId, Selection, WatchMessage, WatchRequest, WatchStream};
 
 use crate::coordination::client_wait::wait_for_clients;
 use crate::error::{Error, Unavailable};
@@ -160,23 +160,6 @@ impl Handle {
         follower.wait_until(wait, decide).await
     }
 
-    /// As [`Self::wait_until`], but begins with the keys at revision `since`. So it misses no later change, unless history was compacted up to
-    /// there.
-    pub(crate) async fn wait_since<T>(
-        &self,
-        caller: &Identity,
-        range: KeyRange,
-        since: Revision,
-        wait: Duration,
-        decide: impl FnMut(&Keys) -> Option<T>,
-    ) -> Result<Option<T>, Error> {
-        let follower = match self.follow_keys_since(caller, range.clone(), since).await {
-            Err(Error::Rejected(Rejection::Compacted)) => self.follow_keys(caller, range).await?,
-            follower => follower?,
-        };
-        follower.wait_until(wait, decide).await
-    }
-
     /// Reads the keys of `range` linearizably.
     ///
     /// # Errors
@@ -225,13 +208,14 @@ impl Handle {
             self.read_keys(caller, RangeRequest::new(range.clone()).at(since.unwrap_or(Revision::ZERO))).await?;
         keys.revision = since.unwrap_or(keys.revision);
         memory.grow(keys.bytes).map_err(too_many_keys)?;
-        let stream = Some(self.watch_from(&range, keys.revision).await);
+        let stream = Some(self.watch_from(caller, &range, keys.revision).await);
         let (handle, permission) = (self.clone(), self.auth().watch_permission(caller));
         Ok(KeyFollower { handle, permission, range, keys, memory, coming: VecDeque::new(), stream })
     }
 
-    async fn watch_from(&self, range: &KeyRange, seen: Revision) -> WatchStream {
+    async fn watch_from(&self, caller: &Identity, range: &KeyRange, seen: Revision) -> WatchStream {
         let stream = self.watch(QUEUED_MESSAGES);
+        stream.set_reader(ReaderId::of_user(&caller.user));
         stream.create(WatchRequest::new(range.clone()).starting_at(seen.next())).await;
         stream
     }
@@ -242,6 +226,24 @@ impl KeyFollower {
     #[must_use]
     pub const fn keys(&self) -> &Keys {
         &self.keys
+    }
+
+    /// Makes the follower independent of its client. It then has the rights of the member, and its memory counts for the namespace of its keys.
+    pub(crate) fn for_member(self) -> Result<Self, Error> {
+        let namespace = namespace_of(self.range.start()).map_or(&[][..], |(namespace, _)| namespace);
+        let account = format!("/{}/", String::from_utf8_lossy(namespace));
+        let mut memory = self.handle.inner().followed_keys.reservation(&account);
+        memory.grow(self.keys.bytes).map_err(too_many_keys)?;
+        if let Some(stream) = &self.stream {
+            stream.set_reader(ReaderId::of_user(&account));
+        }
+        let permission = self.handle.auth().watch_permission(&Identity::cluster());
+        Ok(Self { handle: self.handle.plain(), permission, memory, ..self })
+    }
+
+    /// Whether the next update reads all keys again.
+    pub(crate) const fn must_reload(&self) -> bool {
+        self.stream.is_none()
     }
 
     /// Follows until `decide` returns a value; `None` as [`Handle::wait_until`].
@@ -267,7 +269,7 @@ impl KeyFollower {
     ///
     /// # Errors
     ///
-    /// [`Unavailable::Stopped`] when the member stops; [`Rejection::PermissionDenied`] when the client has lost the right to read the keys; see
+    /// [`Unavailable::Stopped`] when the member stops; [`model::Rejection::PermissionDenied`] when the client has lost the right to read the keys; see
     /// [`Error`].
     ///
     /// # Cancel safety
@@ -286,7 +288,8 @@ impl KeyFollower {
             let Some(stream) = &mut self.stream else {
                 let read = RangeRequest::new(self.range.clone());
                 let keys = self.handle.read_keys(self.permission.identity(), read).await?;
-                self.stream = Some(self.handle.watch_from(&self.range, keys.revision).await);
+                self.stream =
+                    Some(self.handle.watch_from(self.permission.identity(), &self.range, keys.revision).await);
                 let before = std::mem::replace(&mut self.keys, keys).bytes;
                 return account(&mut self.memory, before, self.keys.bytes).map(|()| KeysUpdate::Reloaded);
             };

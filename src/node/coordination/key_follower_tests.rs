@@ -1,6 +1,7 @@
 //! A follower on a running member: it returns every revision once, and its end is never a change.
 
 use std::path::Path;
+use std::sync::Arc;
 
 use model::{DeleteRequest, Identity, PutRequest, Rejection};
 
@@ -115,5 +116,33 @@ async fn a_user_follows_so_many_keys_at_a_time() {
     delete(&handle, "/ns/a").await;
     first.next_update().await.unwrap();
     follow().await.unwrap();
+    node.stop().await.unwrap();
+}
+
+/// A copy of the keys for each request would exceed the limit.
+#[tokio::test]
+async fn requests_that_wait_together_share_the_keys_and_their_summaries() {
+    let folder = tempfile::tempdir().unwrap();
+    let (node, handle) = started(folder.path()).await;
+    for key in ["/ns/a", "/ns/b"] {
+        let put = PutRequest { key: key.into(), value: vec![7; 300_000].into(), ..PutRequest::default() };
+        handle.put(Identity::default(), put).await.unwrap();
+    }
+    let (caller, prefix) = (Identity::default(), Bytes::from_static(BELOW));
+    let wait = |since, wait| handle.wait_together(&caller, &prefix, since, wait, Keys::len, |keys| *keys == 3);
+    let waiting = futures::future::join_all((0..50).map(|_| wait(Revision::ZERO, Duration::from_secs(60))));
+    let changes = async {
+        wait(Revision::ZERO, Duration::ZERO).await.unwrap();
+        let elsewhere = put(&handle, "/elsewhere").await;
+        let (revision, keys) = wait(elsewhere, Duration::ZERO).await.unwrap();
+        assert_eq!((revision, *keys), (elsewhere, 2), "the summary is as new as the request needs");
+        put(&handle, "/ns/c").await
+    };
+    let (answers, third) = tokio::join!(waiting, changes);
+    let (_, first) = answers[0].clone().unwrap();
+    for (revision, keys) in answers.into_iter().map(Result::unwrap) {
+        assert_eq!((revision, *keys), (third, 3));
+        assert!(Arc::ptr_eq(&keys, &first));
+    }
     node.stop().await.unwrap();
 }

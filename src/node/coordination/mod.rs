@@ -7,5 +7,6 @@ pub(crate) mod cron;
 pub(crate) mod idempotency;
 pub(crate) mod key_follower;
 pub(crate) mod queues;
+pub(crate) mod shared_follower;
 pub(crate) mod synchronisers;
 pub(crate) mod timer_clock;

@@ -6,12 +6,11 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use model::{EventKind, Identity, KeyRange, KeyValue, Rejection, Revision, Right, Rights};
+use model::{EventKind, Identity, KeyRange, KeyValue, Revision, Right, Rights};
 use recipes::sync::{Settle, Take, TakeOutcome, Verdict};
-use state::DataSize;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout};
-use watch::{WatchEvents, WatchMessage, WatchRequest};
+use watch::{ReaderId, WatchEvents, WatchMessage, WatchRequest};
 
 use crate::coordination::client_wait::wait_for_clients;
 use crate::error::{Error, Unavailable};
@@ -27,10 +26,6 @@ pub const MESSAGES_MAX: i64 = 100_000;
 /// Maximum size of these messages in KiB.
 const MESSAGES_KIB_MAX: i64 = 128 * 1024;
 
-/// Maximum amount of messages and holds in a queue from which consumers take. A queue for dead letters can have more messages than clients
-/// send. The first consumer of a queue waits until the members have read all of them, and so do all writes.
-const FOLLOWED_MAX: DataSize = DataSize { keys: 500_000, kib: 256 * 1024 };
-
 /// Longest wait for the store between two commands that move dead letters.
 const STORE_WAIT_MAX: Duration = Duration::from_secs(1);
 
@@ -38,28 +33,20 @@ impl Queues<'_> {
     /// Whether the queue with this prefix of messages has about [`MESSAGES_MAX`] messages or 128 MiB.
     #[must_use]
     pub fn is_full(self, messages: &Bytes) -> bool {
-        let data = self.data_below(messages);
+        let data = self.handle.context().reader.size_within(&KeyRange::prefix(messages.clone()));
         data.keys >= MESSAGES_MAX || data.kib >= MESSAGES_KIB_MAX
-    }
-
-    fn data_below(self, prefix: &Bytes) -> DataSize {
-        self.handle.context().reader.size_within(&KeyRange::prefix(prefix.clone()))
     }
 
     /// Takes the oldest available message, and waits for one at most for `wait`. Returns the store's revision and the outcome.
     ///
     /// # Errors
     ///
-    /// [`Rejection::RequestTooLarge`]: other clients have written more messages or holds than members can follow. For others see [`Error`]. If a request takes a message and its answer is lost, the message returns to the queue when its lease ends.
+    /// [`model::Rejection::RequestTooLarge`]: other clients have written more messages or holds than members can follow. For others see [`Error`]. If a request takes a message and its answer is lost, the message returns to the queue when its lease ends.
     ///
     /// # Cancel safety
     ///
     /// Dropping the future returns a message that it took to the queue, unless the request may arrive again.
     pub async fn take(self, identity: Identity, take: Take, wait: Duration) -> Result<(Revision, TakeOutcome), Error> {
-        let data = self.data_below(&take.messages) + self.data_below(&take.holds);
-        if data.keys > FOLLOWED_MAX.keys || data.kib > FOLLOWED_MAX.kib {
-            return Err(Rejection::RequestTooLarge.into());
-        }
         let deadline = Instant::now() + wait;
         let (mut revision, mut outcome) = self.take_now(&identity, &take).await?;
         if !matches!(outcome, TakeOutcome::Empty { .. }) || wait.is_zero() {
@@ -73,7 +60,7 @@ impl Queues<'_> {
         let _turn = turn?.map_err(|_closed| Unavailable::Stopped)?;
         (revision, outcome) = self.take_now(permission.identity(), &take).await?;
         while matches!(outcome, TakeOutcome::Empty { .. }) {
-            let something = permission.during(may_take, self.something_to_take(&take, revision));
+            let something = permission.during(may_take, self.something_to_take(&identity, &take, revision));
             match wait_for_clients(deadline, something).await {
                 Ok(Ok(Ok(()))) => {}
                 Ok(Ok(Err(Unavailable::Stopped))) | Err(_) => break,
@@ -117,8 +104,9 @@ impl Queues<'_> {
     }
 
     /// Waits until a message may have become available after revision `seen`: a new message, an ended hold, or compacted history.
-    async fn something_to_take(self, take: &Take, seen: Revision) -> Result<(), Unavailable> {
+    async fn something_to_take(self, caller: &Identity, take: &Take, seen: Revision) -> Result<(), Unavailable> {
         let stream = self.handle.watch(QUEUED_MESSAGES);
+        stream.set_reader(ReaderId::of_user(&caller.user));
         for prefix in [&take.messages, &take.holds] {
             stream.create(WatchRequest::new(KeyRange::prefix(prefix.clone())).starting_at(seen.next())).await;
         }

@@ -1,8 +1,8 @@
 //! Barriers, latches, counters and groups: their commands, and waiting until their keys meet a condition.
 //!
-//! A waiting request follows the keys from the revision of its own command on, so it misses no change, and the end of a stream never counts as
-//! one. A request that made a party's key and is dropped before its answer deletes the key; so does the member when the client loses the right to
-//! it. A party's session lives while its request waits.
+//! The waiting requests of a barrier share one follower of its keys. The end of a stream never counts as a change. A request that made a party's
+//! key and is dropped before its answer deletes the key; so does the member when the client loses the right to it. A party's session lives while
+//! its request waits.
 
 use std::time::Duration;
 
@@ -13,7 +13,8 @@ use recipes::{GiveUpExtent, Recipe};
 
 use crate::claims::claim_guard::{ClaimGuard, ClaimingOutcome, GiveBack};
 use crate::coordination::key_follower::Keys;
-use crate::error::Error;
+use crate::coordination::shared_follower::Summary;
+use crate::error::{Error, Unavailable};
 use crate::sub_handles::Barriers;
 
 /// Outcome of a wait at a barrier.
@@ -36,7 +37,66 @@ pub struct LeaveStatus {
     pub revision: Revision,
 }
 
+/// Summary of the keys of a double or a cyclic barrier.
+struct Parties {
+    /// Keys of the parties in byte order, with their create revisions.
+    keys: Vec<(Bytes, Revision)>,
+    /// The lowest of these revisions.
+    oldest: Option<Revision>,
+    /// Whether the round of a double barrier is ready.
+    is_ready: bool,
+    /// The generation of a cyclic barrier; 0 without a record.
+    generation: u64,
+}
+
+impl Parties {
+    /// Summarises the barrier with `prefix`, whose parties are in `folder`.
+    fn of(prefix: &[u8], folder: &[u8], keys: &Keys) -> Self {
+        let part = |name: &[u8]| keys.get(&[prefix, name].concat());
+        let parties = keys.iter().filter(|kv| kv.key.starts_with(folder));
+        let parties: Vec<_> = parties.map(|kv| (kv.key.clone(), kv.create_revision)).collect();
+        let cycle = part(b"generation").and_then(|kv| recipes::sync::cycle(&kv.value));
+        Self {
+            oldest: parties.iter().map(|(_, created)| *created).min(),
+            keys: parties,
+            is_ready: part(b"ready").is_some(),
+            generation: cycle.map_or(0, |(generation, _parties)| generation),
+        }
+    }
+
+    /// Whether a party's key still exists and was not created again.
+    fn has(&self, party: &KeyValue) -> bool {
+        let found = self.keys.binary_search_by(|(key, _)| key.cmp(&party.key));
+        found.is_ok_and(|at| self.keys[at].1 == party.create_revision)
+    }
+
+    /// Whether all parties of `revision` have left. The next round may have begun.
+    fn have_left_since(&self, revision: Revision) -> bool {
+        self.oldest.is_none_or(|oldest| oldest > revision)
+    }
+}
+
 impl Barriers<'_> {
+    /// Waits for a condition of a barrier, whose parties are in `folder`. Returns `None` if the request does not wait, or if the member stops.
+    async fn wait_for_parties(
+        self,
+        identity: &Identity,
+        (prefix, folder): (&Bytes, &Bytes),
+        since: Revision,
+        wait: Duration,
+        is_met: impl Fn(&Parties) -> bool + Send + 'static,
+    ) -> Result<Option<Summary<Parties>>, Error> {
+        if wait.is_zero() {
+            return Ok(None);
+        }
+        let (barrier, folder) = (prefix.clone(), folder.clone());
+        let summarise = move |keys: &Keys| Parties::of(&barrier, &folder, keys);
+        match Box::pin(self.handle.wait_together(identity, prefix, since, wait, summarise, is_met)).await {
+            Err(Error::Unavailable(Unavailable::Stopped)) => Ok(None),
+            waited => waited.map(Some),
+        }
+    }
+
     /// Takes a place at a synchroniser. Returns the outcome, and the guard of the place.
     pub(crate) async fn take_place<R: Recipe<Outcome: ClaimingOutcome + Send + 'static> + Send + 'static>(
         self,
@@ -68,25 +128,26 @@ impl Barriers<'_> {
         let waiters = Bytes::from([&prefix[..], b"waiters/"].concat());
         let ready = Bytes::from([&prefix[..], b"ready"].concat());
         // No party returns to a round that is ready, and the round may be ready because of this party.
-        let gives_back = GiveBack { records: waiters.clone(), extent: GiveUpExtent::IfUncounted(ready.clone()) };
+        let gives_back = GiveBack { records: waiters.clone(), extent: GiveUpExtent::IfUncounted(ready) };
         let (revision, outcome, place) = self.take_place(identity.clone(), gives_back, enter).await?;
-        let EnterOutcome::Entering { party, is_new, generation, mut present } = outcome else {
+        let EnterOutcome::Entering { party, is_new, generation, present } = outcome else {
             return Ok((revision, place.keep(WaitOutcome::Decided(outcome))));
         };
         let mut permission = self.handle.auth().watch_permission(&identity);
         let may_enter = |rights: &Rights| rights.may_have_place(&waiters, &party.key);
-        let decided = Box::pin(self.handle.wait_since(&identity, KeyRange::prefix(prefix), revision, wait, |keys| {
-            present = keys.iter().filter(|kv| kv.key.starts_with(&waiters)).count();
-            if !is_there(keys, &party) {
-                return Some(None);
-            }
-            keys.get(&ready).map(|_| Some(keys.revision()))
-        }));
+        let own = party.clone();
+        let is_met = move |now: &Parties| now.is_ready || !now.has(&own);
+        let decided = self.wait_for_parties(&identity, (&prefix, &waiters), revision, wait, is_met);
         let decided = self.handle.sessions().while_renewing(&identity, party.lease, decided);
         let (revision, met) = match permission.during(may_enter, decided).await?? {
-            Some(Some(revision)) => (revision, WaitOutcome::Decided(EnterOutcome::Ready { party, is_new, generation })),
-            Some(None) => (self.handle.revision(), self.lost_in(&identity, record, party, is_new, generation).await?),
-            None => {
+            Some((_, now)) if !now.has(&party) => {
+                (self.handle.revision(), self.lost_in(&identity, record, party, is_new, generation).await?)
+            }
+            Some((revision, now)) if now.is_ready => {
+                (revision, WaitOutcome::Decided(EnterOutcome::Ready { party, is_new, generation }))
+            }
+            last => {
+                let present = last.map_or(present, |(_, now)| now.keys.len());
                 let outcome = EnterOutcome::Entering { party, is_new, generation, present };
                 (self.handle.revision(), WaitOutcome::Decided(outcome))
             }
@@ -129,25 +190,18 @@ impl Barriers<'_> {
     ///
     /// Dropping the future does not undo the leaving.
     pub async fn leave(self, identity: Identity, leave: Leave, wait: Duration) -> Result<LeaveStatus, Error> {
-        let (prefix, record, lease) = (leave.prefix.clone(), leave.record.clone(), leave.lease);
-        let (revision, LeaveOutcome { generation, mut remaining, was_ready }) =
+        let (prefix, lease) = (leave.prefix.clone(), leave.lease);
+        let (revision, LeaveOutcome { generation, remaining, was_ready }) =
             self.handle.run(identity.clone(), leave).await?;
         if remaining == 0 || !was_ready {
             return Ok(LeaveStatus { generation, remaining: 0, revision });
         }
-        let waiters = [&prefix[..], b"waiters/"].concat();
-        let decided = self.handle.wait_since(&identity, KeyRange::prefix(prefix), revision, wait, |keys| {
-            remaining = keys.iter().filter(|kv| kv.key.starts_with(&waiters)).count();
-            (remaining == 0).then_some(keys.revision())
-        });
-        let revision = match self.handle.sessions().while_renewing(&identity, lease, decided).await? {
-            Some(revision) => revision,
-            // If history was compacted meanwhile, the next round may have begun unseen.
-            None if self.round(&identity, record).await?.generation > generation => {
-                remaining = 0;
-                self.handle.revision()
-            }
-            None => self.handle.revision(),
+        let waiters = Bytes::from([&prefix[..], b"waiters/"].concat());
+        let is_met = move |now: &Parties| now.have_left_since(revision);
+        let decided = self.wait_for_parties(&identity, (&prefix, &waiters), revision, wait, is_met);
+        let (remaining, revision) = match self.handle.sessions().while_renewing(&identity, lease, decided).await? {
+            Some((seen, now)) if now.have_left_since(revision) => (0, seen),
+            last => (last.map_or(remaining, |(_, now)| now.keys.len()), self.handle.revision()),
         };
         Ok(LeaveStatus { generation, remaining, revision })
     }
@@ -171,34 +225,26 @@ impl Barriers<'_> {
         let parties = Bytes::from([&prefix[..], b"parties/"].concat());
         let gives_back = GiveBack { records: parties.clone(), extent: GiveUpExtent::IfUnseen };
         let (revision, outcome, place) = self.take_place(identity.clone(), gives_back, arrive).await?;
-        let ArriveOutcome::Waiting { party, is_new, generation, mut arrived } = outcome else {
+        let ArriveOutcome::Waiting { party, is_new, generation, arrived } = outcome else {
             return Ok((revision, place.keep(WaitOutcome::Decided(outcome))));
         };
-        let record = [&prefix[..], b"generation"].concat();
         let mut permission = self.handle.auth().watch_permission(&identity);
         let may_arrive = |rights: &Rights| rights.may_have_place(&parties, &party.key);
-        let decided = Box::pin(self.handle.wait_since(&identity, KeyRange::prefix(prefix), revision, wait, |keys| {
-            arrived = keys.iter().filter(|kv| kv.key.starts_with(&parties)).count();
-            let now = keys.get(&record).and_then(|kv| recipes::sync::cycle(&kv.value));
-            if now.is_some_and(|(now, _parties)| now > generation) {
-                return Some(Some(keys.revision()));
-            }
-            (!is_there(keys, &party)).then_some(None)
-        }));
+        let own = party.clone();
+        let is_met = move |now: &Parties| now.generation > generation || !now.has(&own);
+        let decided = self.wait_for_parties(&identity, (&prefix, &parties), revision, wait, is_met);
         let decided = self.handle.sessions().while_renewing(&identity, party.lease, decided);
         let (revision, met) = match permission.during(may_arrive, decided).await?? {
-            Some(Some(revision)) => (revision, WaitOutcome::Decided(ArriveOutcome::Tripped { generation })),
-            Some(None) => (self.handle.revision(), WaitOutcome::Lost),
-            None => {
+            Some((revision, now)) if now.generation > generation => {
+                (revision, WaitOutcome::Decided(ArriveOutcome::Tripped { generation }))
+            }
+            Some((_, now)) if !now.has(&party) => (self.handle.revision(), WaitOutcome::Lost),
+            last => {
+                let arrived = last.map_or(arrived, |(_, now)| now.keys.len());
                 let outcome = ArriveOutcome::Waiting { party, is_new, generation, arrived };
                 (self.handle.revision(), WaitOutcome::Decided(outcome))
             }
         };
         Ok((revision, place.keep(met)))
     }
-}
-
-/// Whether a party's key still exists and was not created again.
-fn is_there(keys: &Keys, party: &KeyValue) -> bool {
-    keys.get(&party.key).is_some_and(|kv| kv.create_revision == party.create_revision)
 }

@@ -16,9 +16,9 @@ use futures::stream;
 use model::{AppliedBatch, Event, EventKind, KeyRange, KeyValue, RangeRequest, Rejection, Term};
 use recipes::Command;
 use recipes::config::{EndWait, TIMERS, Timer, Wait};
-use recipes::sync::{Schedule, Tick};
+use recipes::sync::{Schedule, ScheduleTimer, Tick};
 use tokio::task::yield_now;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::context::Context;
 use crate::coordination::cron::{self, Cron};
@@ -36,6 +36,12 @@ const RETRY_AFTER_MAX: Duration = Duration::from_secs(600);
 
 /// Maximum number of proposals at a time.
 const PROPOSALS_MAX: usize = 100;
+
+/// Size in bytes of a schedule from which its run is long. Only other clients write such records.
+const LONG_SCHEDULE_BYTES: usize = 16 * 1024;
+
+/// Time after which the clock proposes no more long commands, and checks the other timers again.
+const LONG_TURN: Duration = Duration::from_secs(1);
 
 /// Maximum number of due timers that are taken together. The clock follows changes in between.
 const DUE_MAX: usize = 500;
@@ -98,10 +104,14 @@ impl TimerClock {
         let (now, now_ms) = (Instant::now(), self.context.proposer.wall_clock_ms());
         // Before the first proposal: a stream of proposals does not yield as long as they fail at once.
         let commands = map_yielding(timers.take_due(now, now_ms), |due| (due.timer_key(), self.command(due))).await;
-        let ended = stream::iter(commands).map(|(key, command)| async move { (key, self.end(term, command).await) });
-        let ended = ended.buffer_unordered(PROPOSALS_MAX);
+        let (long, short): (Vec<_>, Vec<_>) =
+            commands.into_iter().partition(|(_, ending)| ending.as_ref().is_ok_and(|ending| ending.is_long));
+        let end = |(key, ending): (Bytes, Result<Ending, Stuck>)| async move { (key, self.end(term, ending).await) };
+        let mut ended: Vec<_> = stream::iter(short).map(end).buffer_unordered(PROPOSALS_MAX).collect().await;
+        // Those that get no turn are due again later.
+        ended.extend(one_by_one(long.into_iter().map(end).collect()).await);
         let (mut failed, mut last) = (0, None);
-        for (key, result) in ended.collect::<Vec<_>>().await {
+        for (key, result) in ended {
             match result {
                 Ok(()) => {}
                 Err(Stuck::Forever) => _ = timers.remove(&key),
@@ -129,20 +139,20 @@ impl TimerClock {
         read.is_ok()
     }
 
-    fn command(&self, due: Due) -> Result<Command, Stuck> {
+    fn command(&self, due: Due) -> Result<Ending, Stuck> {
         match due {
-            Due::Rollout(end) => Ok(Command::EndWait(end)),
-            Due::Schedule { key, due_ms } => self.tick(key, due_ms).map(Command::Tick),
+            Due::Rollout(end) => Ok(Ending { command: Command::EndWait(end), is_long: true }),
+            Due::Schedule { key, due_ms } => self.tick(key, due_ms),
         }
     }
 
-    async fn end(&self, term: Term, command: Result<Command, Stuck>) -> Result<(), Stuck> {
-        let command = model::Command::Recipe(command?.encode());
+    async fn end(&self, term: Term, ending: Result<Ending, Stuck>) -> Result<(), Stuck> {
+        let command = model::Command::Recipe(ending?.command.encode());
         self.context.proposer.propose_as_leader(term, command).await.map(drop).map_err(Stuck::Now)
     }
 
     /// Returns the run of a schedule that is due. Runs that were missed meanwhile are skipped.
-    fn tick(&self, key: Bytes, due_ms: u64) -> Result<Tick, Stuck> {
+    fn tick(&self, key: Bytes, due_ms: u64) -> Result<Ending, Stuck> {
         let read = self.context.reader.range(&RangeRequest::new(KeyRange::Single(key.clone())));
         let read = read.map_err(|error| Stuck::Now(error.into()))?;
         let next_ms = match read.kvs.first().and_then(|kv| Schedule::read(&kv.value)) {
@@ -156,8 +166,25 @@ impl TimerClock {
             // Another client has deleted the schedule. The timer is deleted too.
             None => None,
         };
-        Ok(Tick { key, due_ms, next_ms, value: cron::text_of(due_ms).into() })
+        // The run takes the schedule from its lease. That can end the lease with all its keys.
+        let is_long = read.kvs.iter().any(|kv| kv.value.len() >= LONG_SCHEDULE_BYTES || kv.lease.is_some());
+        let command = Command::Tick(Tick { key, due_ms, next_ms, value: cron::text_of(due_ms).into() });
+        Ok(Ending { command, is_long })
     }
+}
+
+/// Runs proposals one after the other for a [`LONG_TURN`], and drops the rest. Other writes get about half of the time.
+async fn one_by_one<F: Future>(proposals: Vec<F>) -> Vec<F::Output> {
+    let (end, mut results) = (Instant::now() + LONG_TURN, Vec::new());
+    for proposal in proposals {
+        let begun = Instant::now();
+        if begun >= end {
+            break;
+        }
+        results.push(proposal.await);
+        sleep(begun.elapsed().min(LONG_TURN)).await;
+    }
+    results
 }
 
 /// Lets other tasks run after the work on each item. The search for the next time of a schedule can take milliseconds.
@@ -168,6 +195,13 @@ async fn map_yielding<T, U>(items: Vec<T>, work: impl Fn(T) -> U) -> Vec<U> {
         yield_now().await;
     }
     results
+}
+
+/// The command that ends a timer.
+struct Ending {
+    command: Command,
+    /// Whether it can read or write much data. All writes wait meanwhile.
+    is_long: bool,
 }
 
 /// Reason why a due timer cannot end.
@@ -196,7 +230,7 @@ impl Due {
     /// Purpose and duration of a timer; `None` for a key that another client wrote there.
     fn of(timer: &KeyValue) -> Option<(Self, Wait)> {
         let key = timer.key.slice(TIMERS.len()..);
-        if let Some(Wait::UntilMs(due_ms)) = Wait::parse(&timer.value) {
+        if let Some(due_ms) = ScheduleTimer::read(&timer.value).map(|timer| timer.until_ms) {
             let is_schedule = Tick { key: key.clone(), due_ms, next_ms: None, value: Bytes::new() }.check().is_ok();
             return is_schedule.then_some((Self::Schedule { key, due_ms }, Wait::UntilMs(due_ms)));
         }
@@ -357,8 +391,8 @@ mod tests {
             timer("/a/", 5, r#"{"version":2,"step":0,"until_ms":50000}"#),
             timer("/b/", 6, r#"{"version":2,"step":0,"until_ms":70000}"#),
             timer("/c/", 7, "noon"),
-            timer("/ns/schedules/e", 8, r#"{"until_ms":50001}"#),
-            timer("/ns/locks/e", 8, r#"{"until_ms":1}"#),
+            timer("/ns/schedules/e", 8, r#"{"until_ms":50001,"queue":"q"}"#),
+            timer("/ns/locks/e", 8, r#"{"until_ms":1,"queue":"q"}"#),
             timer("/d", 7, r#"{"version":2,"step":0,"until_ms":1}"#),
         ] {
             timers.set(&timer, now);
@@ -372,7 +406,7 @@ mod tests {
     #[test]
     fn a_refused_timer_is_tried_less_and_less_often() {
         let (mut timers, mut now) = (Timers::default(), Instant::now());
-        let schedule = timer("/ns/schedules/e", 5, r#"{"until_ms":7}"#);
+        let schedule = timer("/ns/schedules/e", 5, r#"{"until_ms":7,"queue":"q"}"#);
         let mut fail = |timers: &mut Timers, error: Error| {
             let key = timers.take_due(now, 7)[0].timer_key();
             timers.back_off(key, &error, now);
@@ -399,11 +433,22 @@ mod tests {
         }
     }
 
+    #[tokio::test(start_paused = true)]
+    async fn long_commands_have_pauses_between_them_and_a_limited_turn() {
+        let start = Instant::now();
+        let proposal = |_| async move {
+            let begun = start.elapsed().as_millis();
+            sleep(Duration::from_millis(200)).await;
+            begun
+        };
+        assert_eq!(one_by_one((0..100).map(proposal).collect()).await, [0, 400, 800]);
+    }
+
     #[test]
     fn many_timers_are_taken_in_parts() {
         let (mut timers, now) = (Timers::default(), Instant::now());
         for number in 0..DUE_MAX + 2 {
-            timers.set(&timer(&format!("/ns/schedules/{number}"), 5, r#"{"until_ms":7}"#), now);
+            timers.set(&timer(&format!("/ns/schedules/{number}"), 5, r#"{"until_ms":7,"queue":"q"}"#), now);
         }
         assert_eq!((timers.take_due(now, 7).len(), timers.next_check(now, 7)), (DUE_MAX, Some(now)));
         assert_eq!((timers.take_due(now, 7).len(), timers.next_check(now, 7)), (2, Some(now + RETRY_AFTER)));

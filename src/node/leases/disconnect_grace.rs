@@ -2,7 +2,8 @@
 //!
 //! A stream that seems open may have a dead client, so it renews nothing. A closed one shortens the session if its client has requested that,
 //! unless another stream of the session is open on this member. The shorter life is in the log: members with other streams of the session read it
-//! there, and renew the session once. A stream does neither after its client has lost the right to renew the session.
+//! there, and renew the session once. A stream does neither after its client has lost the right to renew the session, and it no longer
+//! counts as open.
 
 use model::{Command, Identity, LeaseCheckpoint, LeaseId, Rejection};
 
@@ -16,6 +17,10 @@ pub struct DisconnectGrace {
     handle: Handle,
     identity: Identity,
     lease: LeaseId,
+    /// Owner of the lease when the stream opened.
+    owner: String,
+    /// Its number among the open streams.
+    number: u64,
     seconds: i64,
     is_waived: bool,
 }
@@ -25,8 +30,9 @@ impl Sessions<'_> {
     /// once.
     #[must_use]
     pub fn disconnect_grace(self, identity: Identity, lease: LeaseId, seconds: i64) -> DisconnectGrace {
-        self.handle.inner().session_streams.opened(lease);
-        DisconnectGrace { handle: self.handle.plain(), identity, lease, seconds, is_waived: false }
+        let owner = self.handle.leases().info(lease).map(|info| info.owner).unwrap_or_default();
+        let number = self.handle.inner().session_streams.opened((lease, owner.clone()), identity.clone());
+        DisconnectGrace { handle: self.handle.plain(), identity, lease, owner, number, seconds, is_waived: false }
     }
 
     /// Shortens the remaining life of a session to `seconds`, until its next renewal. Never extends it.
@@ -34,7 +40,9 @@ impl Sessions<'_> {
         if self.handle.auth().is_enabled() {
             // This member may be behind. Meanwhile the client may have lost its rights, or the id may name another session.
             self.handle.confirm_reads().await?;
-            self.handle.leases().known_ttl(lease).ok_or(Rejection::LeaseNotFound)?;
+            if !self.handle.leases().exists_for(identity, lease) {
+                return Err(Rejection::LeaseNotFound.into());
+            }
             self.handle.auth().permit_renewal(identity, lease)?;
         }
         let command = if seconds > 0 {
@@ -49,7 +57,8 @@ impl Sessions<'_> {
 impl DisconnectGrace {
     /// Renews the session. Returns false if the client may no longer do that, or if no leader answers.
     pub async fn renew(&self) -> bool {
-        self.is_permitted() && self.handle.leases().keep_alive(self.lease).await.is_ok()
+        self.is_permitted(&self.identity)
+            && matches!(self.handle.leases().keep_alive_for(&self.identity, self.lease).await, Ok(Some(_)))
     }
 
     /// Closes the stream without an effect on the session, because the member closed the stream or the session has ended.
@@ -69,16 +78,17 @@ impl DisconnectGrace {
         remaining <= self.seconds
     }
 
-    fn is_permitted(&self) -> bool {
-        !AccessControl::is_withdrawn(&self.identity)
-            && self.handle.auth().permit_renewal(&self.identity, self.lease).is_ok()
+    fn is_permitted(&self, client: &Identity) -> bool {
+        !AccessControl::is_withdrawn(client) && self.handle.auth().permit_renewal(client, self.lease).is_ok()
     }
 }
 
 impl Drop for DisconnectGrace {
     fn drop(&mut self) {
-        let is_last = self.handle.inner().session_streams.closed(self.lease);
-        if self.is_waived || !is_last || !self.is_permitted() {
+        let session = (self.lease, std::mem::take(&mut self.owner));
+        let streams = &self.handle.inner().session_streams;
+        let is_last = streams.closed(&session, self.number, |client| self.is_permitted(client));
+        if self.is_waived || !is_last || !self.is_permitted(&self.identity) {
             return;
         }
         let (handle, identity, lease, seconds) = (self.handle.clone(), self.identity.clone(), self.lease, self.seconds);

@@ -253,6 +253,7 @@ impl Keeper {
             let _ = answer.send(Err(Unavailable::NoLeader));
         }
         if term.is_some() {
+            // These facts are older than the change of leadership.
             self.catch_up();
             if std::mem::replace(&mut self.led, term) == term {
                 self.table.resume(Instant::now(), self.grace);
@@ -263,7 +264,7 @@ impl Keeper {
         }
     }
 
-    /// Follows the facts that are in the inbox, because they are older than the change of leadership.
+    /// Follows the facts that are in the inbox.
     fn catch_up(&mut self) {
         while let Some(fact) = self.facts.try_recv() {
             self.take_in(fact);
@@ -292,10 +293,21 @@ impl Keeper {
         Ok(ids.iter().map(|id| self.table.life(*id, Instant::now())).collect())
     }
 
-    /// Reads the state if it differs from the table: a client can have the answer to a grant or a revocation before the keeper has its batch.
+    /// Reads a lease if the state differs from the table: a client can have the answer to a grant or a revocation before the keeper has its batch.
+    /// It reads no other lease, because clients can cause this at will.
     fn know(&mut self, id: LeaseId) {
-        if self.table.contains(id) != self.context.reader.has_lease(id) {
-            self.look_at_state();
+        if self.table.contains(id) == self.context.reader.has_lease(id) {
+            return;
+        }
+        // Batches in the inbox are older than the state.
+        self.catch_up();
+        match self.context.reader.lease(id) {
+            Some(lease) if !self.table.contains(id) => {
+                self.table.grant(id, lease.ttl, Instant::now());
+                self.table.checkpoint(id, lease.remaining, Instant::now());
+            }
+            Some(_) => {}
+            None => self.forget(id),
         }
     }
 

@@ -24,7 +24,7 @@ async fn k33_a_clock_that_jumps_by_days_ends_no_lease_and_keeps_none() {
         handle.leases().grant(Identity::default(), long, 3600).await.unwrap();
         let (.., ttl) = handle.leases().grant(Identity::default(), short, 1).await.unwrap();
         clock.store(day * DAY_MS, Ordering::Relaxed);
-        assert_eq!(handle.leases().keep_alive(long).await, Ok(Some(3600)));
+        assert_eq!(handle.leases().keep_alive_for(&Identity::default(), long).await, Ok(Some(3600)));
         while handle.leases().info(short).is_some() {
             assert!(granted.elapsed() < Duration::from_secs(20), "the lease lives on after day {day}");
             sleep(Duration::from_millis(5)).await;

@@ -43,8 +43,9 @@ impl Leases<'_> {
     /// [`Rejection::LeaseTtlTooLarge`], [`Rejection::LeaseExists`]; see [`Error`].
     pub async fn grant(self, identity: Identity, id: LeaseId, ttl: i64) -> Result<(Revision, LeaseId, i64), Error> {
         let ttl = self.granted_ttl(ttl)?;
-        let id = if id.is_some() { id } else { self.new_id() };
-        match self.handle.propose(identity, Command::LeaseGrant { id, ttl }).await? {
+        let is_chosen = id.is_some();
+        let id = if is_chosen { id } else { self.new_id() };
+        match self.handle.propose(identity, Command::LeaseGrant { id, ttl, is_chosen }).await? {
             (revision, Outcome::LeaseGranted { id, ttl }) => Ok((revision, id, ttl)),
             (_, other) => unreachable!("a lease grant was answered by {other:?}"),
         }
@@ -92,32 +93,50 @@ impl Leases<'_> {
         Ok(self.handle.propose(identity, Command::LeaseRevoke { id }).await?.0)
     }
 
-    /// Renews a lease. Returns its TTL in seconds, or `None` if the lease does not exist.
+    /// Renews a lease for a client that has the right to do so. Returns its TTL in seconds, or `None` if the lease does not
+    /// [exist for](Self::exists_for) the client.
     ///
     /// # Errors
     ///
-    /// [`Unavailable`] when no leader answers in time.
-    pub async fn keep_alive(self, id: LeaseId) -> Result<Option<i64>, Unavailable> {
-        let there = |leader, deadline| self.handle.context().consensus.renew_lease(leader, id, deadline);
-        self.ask_authority(|keeper| async move { keeper.keep_alive(id).await }, there).await
+    /// As [`AccessControl::permit_renewal`](crate::AccessControl::permit_renewal); [`Unavailable`] when no leader answers in time.
+    pub async fn keep_alive_for(self, identity: &Identity, id: LeaseId) -> Result<Option<i64>, Error> {
+        let context = self.handle.context();
+        // The keeper checks no rights. So this member checks them, after it has confirmed that its state is current.
+        let here = |keeper: KeeperHandle| async move {
+            match self.is_renewable(identity, id) {
+                Ok(true) => keeper.keep_alive(id).await.map(Ok),
+                refused => Ok(refused.map(|_| None)),
+            }
+        };
+        let there = |leader, deadline| async move {
+            if self.handle.auth().is_enabled() {
+                Box::pin(context.consensus.read_index(deadline)).await.map_err(|_unconfirmed| NotLeading)?;
+            }
+            match self.is_renewable(identity, id) {
+                Ok(true) => context.consensus.renew_lease(leader, id, deadline).await.map(Ok),
+                refused => Ok(refused.map(|_| None)),
+            }
+        };
+        let ttl = self.ask_authority(here, there).await??;
+        // Another client may have taken the id since the check.
+        Ok(ttl.filter(|_| !context.reader.is_foreign(id, identity)))
     }
 
-    /// Renews a lease for a client that has the right to do so. Returns its TTL in seconds, or `None` if the lease does not exist.
-    ///
-    /// # Errors
-    ///
-    /// As [`AccessControl::permit_renewal`](crate::AccessControl::permit_renewal); see [`Error`].
-    pub async fn keep_alive_for(self, identity: &Identity, id: LeaseId) -> Result<Option<i64>, Error> {
-        // The leader may know a lease that this member lacks, and does not check rights.
-        let is_unchecked = self.handle.auth().is_enabled() && self.known_ttl(id).is_none();
-        if is_unchecked {
-            Box::pin(self.handle.confirm_reads()).await?;
+    /// Checks a renewal by the local state. Returns false if the lease does not exist for the client, whatever its rights: an error would end
+    /// its stream of keepalives. Without authentication the state may be old, so the leader decides whether the lease exists.
+    fn is_renewable(self, identity: &Identity, id: LeaseId) -> Result<bool, Rejection> {
+        let auth = self.handle.auth();
+        if auth.is_enabled() && !self.exists_for(identity, id) {
+            return auth.current().present_rights(identity).map(|_| false);
         }
-        self.handle.auth().permit_renewal(identity, id)?;
-        if is_unchecked && self.known_ttl(id).is_none() {
-            return Ok(None);
-        }
-        Ok(self.keep_alive(id).await?)
+        auth.permit_renewal(identity, id).map(|()| true)
+    }
+
+    /// Whether the local state has a lease, and the lease is not [foreign](state::Reader::is_foreign) to the client.
+    #[must_use]
+    pub fn exists_for(self, identity: &Identity, id: LeaseId) -> bool {
+        let reader = &self.handle.context().reader;
+        reader.has_lease(id) && !reader.is_foreign(id, identity)
     }
 
     /// Changes the TTL of a lease, and renews it. The TTL, in seconds, is raised to the minimum that outlives an election.

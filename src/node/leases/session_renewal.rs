@@ -7,6 +7,7 @@ use std::time::Duration;
 use model::{Identity, LeaseId};
 use tokio::time::{Instant, sleep, timeout};
 
+use crate::error::Error;
 use crate::sub_handles::Sessions;
 
 /// Time after which a wait begins to renew its session. Shorter waits renew nothing, because otherwise each hand-over
@@ -39,9 +40,9 @@ impl Sessions<'_> {
             answer = wait => answer,
             never = self.keep_renewing(identity, lease) => match never {},
         };
-        if begun.elapsed() >= LONG_WAIT && self.handle.auth().permit_renewal(identity, lease).is_ok() {
+        if begun.elapsed() >= LONG_WAIT {
             // If this fails, the session has only a part of its TTL left.
-            let _ = timeout(LONG_WAIT, Box::pin(self.handle.leases().keep_alive(lease))).await;
+            let _ = timeout(LONG_WAIT, Box::pin(self.handle.leases().keep_alive_for(identity, lease))).await;
         }
         answer
     }
@@ -50,13 +51,10 @@ impl Sessions<'_> {
         let mut pause = FIRST_AFTER;
         loop {
             sleep(pause).await;
-            if self.handle.auth().permit_renewal(identity, lease).is_err() {
-                return pending().await;
-            }
             // On the heap, and only during the renewal, because many requests wait.
-            pause = match Box::pin(self.handle.leases().keep_alive(lease)).await {
+            pause = match Box::pin(self.handle.leases().keep_alive_for(identity, lease)).await {
                 Ok(Some(ttl)) => Duration::from_secs(u64::try_from(ttl).unwrap_or(1).max(1)) / RENEWALS_PER_TTL,
-                Ok(None) => return pending().await,
+                Ok(None) | Err(Error::Rejected(_)) => return pending().await,
                 Err(_unavailable) => RETRY_INTERVAL,
             };
         }

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use model::{Identity, LeaseId};
-use recipes::{OpenSession, SessionOutcome, SessionRecord, contender_key};
+use recipes::{OpenChosenSession, OpenSession, SessionOutcome, SessionRecord, contender_key};
 use state::LeaseInfo;
 
 use crate::claims::claim_outcome::Session;
@@ -26,7 +26,11 @@ impl Sessions<'_> {
         record: Bytes,
     ) -> Result<Session, Error> {
         let open = self.to_open(id.unwrap_or_else(|| self.handle.leases().new_id()), ttl, &record_prefix, record)?;
-        match self.handle.run(identity, open).await? {
+        let opened = match id {
+            Some(_) => self.handle.run(identity, OpenChosenSession { open }).await?,
+            None => self.handle.run(identity, open).await?,
+        };
+        match opened {
             (revision, SessionOutcome::Opened { lease, ttl }) => Ok(Session { lease, ttl, revision, is_new: true }),
             (revision, SessionOutcome::Conflict { lease, ttl }) => Ok(Session { lease, ttl, revision, is_new: false }),
         }
@@ -58,22 +62,39 @@ impl Sessions<'_> {
         Ok(reader.is_attached(lease, record))
     }
 
-    /// Finds a session that the caller may renew, follow and end, by the key of its record.
+    /// Finds a session that the caller may renew and follow, by the key of its record.
     ///
     /// # Errors
     ///
-    /// As [`AccessControl::permit_renewal`](crate::AccessControl::permit_renewal), also for the subject of an access token that no longer allows anything there; see [`Error`].
+    /// As [`Self::find_to_close`].
     pub async fn find_own(
         self,
         identity: &Identity,
         lease: LeaseId,
         record: &[u8],
     ) -> Result<Option<LeaseInfo>, Error> {
-        if !self.is_open(lease, record).await? {
+        let found = self.find_to_close(identity, lease, record).await?;
+        Ok(found.filter(|_| !self.handle.context().reader.is_foreign(lease, identity)))
+    }
+
+    /// Finds a session that the caller may end, by the key of its record.
+    ///
+    /// # Errors
+    ///
+    /// As [`AccessControl::permit_renewal`](crate::AccessControl::permit_renewal), also for the subject of an access token that no longer allows anything there; see [`Error`].
+    pub async fn find_to_close(
+        self,
+        identity: &Identity,
+        lease: LeaseId,
+        record: &[u8],
+    ) -> Result<Option<LeaseInfo>, Error> {
+        let is_open = self.is_open(lease, record).await?;
+        // Also for a missing session, so that the answer does not show the namespace of an id.
+        self.handle.auth().current().present_rights(identity)?.may_take_part(record)?;
+        if !is_open {
             return Ok(None);
         }
         self.handle.auth().permit_renewal(identity, lease)?;
-        self.handle.auth().current().present_rights(identity)?.may_take_part(record)?;
         Ok(self.handle.leases().info(lease))
     }
 

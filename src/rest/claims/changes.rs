@@ -5,7 +5,7 @@ use std::iter::once;
 use axum::http::header::ETAG;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
-use model::{KeyRange, Rejection, Right};
+use model::Rejection;
 use node::Claim;
 use recipes::names::SessionId;
 use recipes::{
@@ -90,7 +90,7 @@ pub(crate) async fn amend(
         }
     };
     if patch.mode.is_some() {
-        rest.check_lines(once(&resource.prefix()))?;
+        rest.check_lines(&caller, once(&resource.prefix()))?;
     }
     let token = token_in(&headers)?;
     let record = resource.claimable().record_key(session.lease());
@@ -138,10 +138,9 @@ pub(crate) async fn force(
     let notice = notice(NoticeKind::Broken, &caller, &resource, &claim, reason);
     let stored = notice.stored(&resource.namespace, session);
     let give_up = |extent| GiveUp { record: claim.record.clone(), token: Some(claim.token), extent };
-    let may_write = rest.handle.auth().permit_some(&caller, Right::Write, &KeyRange::Single(claim.record.clone()));
     let broken = match rest.handle.run(caller.identity(), give_up(GiveUpExtent::Broken(stored))).await {
-        // The session may be full, or have keys to which the caller has no rights. That must not protect its claim.
-        Err(node::Error::Rejected(Rejection::PermissionDenied | Rejection::RequestTooLarge)) if may_write.is_ok() => {
+        // The session may be full. That must not protect its claim.
+        Err(node::Error::Rejected(Rejection::RequestTooLarge)) => {
             Box::pin(rest.handle.run(caller.identity(), give_up(GiveUpExtent::Whole))).await
         }
         broken => broken,

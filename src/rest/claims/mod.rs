@@ -40,7 +40,7 @@ pub(crate) async fn claim(request: Participation<ClaimRequest>) -> Result<Respon
     let Participation { rest, caller, resource, session, body } = request;
     let opens_session = matches!(session, SessionRequest::New { .. });
     let request = body.check(&resource, session)?;
-    rest.check_lines(request.places.iter().map(Place::line))?;
+    rest.check_lines(&caller, request.places.iter().map(Place::line))?;
     let outcome = rest.unless_stopping(rest.handle.locks().claim(caller.identity(), request)).await?;
     let (status, claim) = match made(outcome.map_err(Problem::of_write)?, opens_session) {
         Ok(made) => made,

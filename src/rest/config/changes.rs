@@ -8,8 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
-use model::{Event, Revision};
-use node::{WatchMessage, WatchRequest, WatchStream};
+use model::{Identity, Revision};
+use node::{ReaderId, WatchMessage, WatchRequest, WatchStream};
+use tokio::task::yield_now;
 use tokio::time::sleep;
 
 use crate::config::layers::{Pointers, Selection};
@@ -21,7 +22,7 @@ use crate::state::Rest;
 const QUEUED_MESSAGES: usize = 16;
 
 /// Maximum number of revisions that are held back. Beyond that, the oldest two become one.
-const HELD_BACK_MAX: usize = 1000;
+const HELD_BACK_MAX: usize = 32;
 
 /// Time until the stream asks the hub again whether all watchers have caught up.
 const ASK_AGAIN_AFTER: Duration = Duration::from_millis(20);
@@ -46,8 +47,7 @@ pub(crate) struct Changes {
 /// Changes that wait for slower watchers.
 #[derive(Debug)]
 struct HeldBack {
-    /// By revision, and then by key.
-    changes: BTreeMap<Revision, BTreeMap<Bytes, Event>>,
+    changes: BTreeMap<Revision, Pointers>,
     /// All watchers have delivered everything up to this revision.
     complete: Revision,
 }
@@ -76,19 +76,19 @@ pub(crate) enum NextStep {
 }
 
 impl HeldBack {
-    fn add(&mut self, event: Event) {
-        self.changes.entry(event.kv.mod_revision).or_default().insert(event.kv.key.clone(), event);
+    fn add(&mut self, revision: Revision, change: impl FnOnce(&mut Pointers)) {
+        change(self.changes.entry(revision).or_default());
         if self.changes.len() > HELD_BACK_MAX
             && let Some((_, mut oldest)) = self.changes.pop_first()
             && let Some(mut next) = self.changes.first_entry()
         {
-            oldest.append(next.get_mut());
+            oldest.apply(std::mem::take(next.get_mut()));
             *next.get_mut() = oldest;
         }
     }
 
     /// Takes the oldest change, unless a watcher can still deliver an older one.
-    fn next(&mut self) -> Option<(Revision, BTreeMap<Bytes, Event>)> {
+    fn next(&mut self) -> Option<(Revision, Pointers)> {
         let oldest = self.changes.first_entry().filter(|oldest| *oldest.key() <= self.complete)?;
         Some(oldest.remove_entry())
     }
@@ -101,8 +101,15 @@ impl HeldBack {
 
 impl Changes {
     /// The changes after `seen`. `pointers` are of that revision.
-    pub(crate) async fn after(rest: &Rest, selection: &Selection, seen: Revision, pointers: Pointers) -> Self {
+    pub(crate) async fn after(
+        rest: &Rest,
+        caller: &Identity,
+        selection: &Selection,
+        seen: Revision,
+        pointers: Pointers,
+    ) -> Self {
         let stream = rest.handle.watch(QUEUED_MESSAGES);
+        stream.set_reader(ReaderId::of_user(&caller.user));
         for layer in 0..selection.layers.len() {
             stream.create(WatchRequest::new(selection.range_of(layer)).starting_at(seen.next())).await;
         }
@@ -126,9 +133,9 @@ impl Changes {
 
     /// Applies the next complete change to the pointers.
     fn follow(&mut self) -> Option<Revision> {
-        let (revision, events) = self.held.next()?;
+        let (revision, change) = self.held.next()?;
         self.seen = self.seen.max(revision);
-        events.values().for_each(|event| self.pointers.follow(&self.selection, event));
+        self.pointers.apply(change);
         Some(self.seen)
     }
 
@@ -138,12 +145,12 @@ impl Changes {
     }
 
     /// Number of complete changes. It is large if the client was slow.
-    pub(crate) fn backlog(&mut self) -> usize {
-        while self.held.changes.len() < HELD_BACK_MAX
-            && let Some(message) = self.stream.try_recv()
-        {
+    pub(crate) async fn backlog(&mut self) -> usize {
+        for _ in 0..QUEUED_MESSAGES {
+            let Some(message) = self.stream.try_recv() else { break };
             // Drops progress events: a client that is behind does not need them.
             let _ = self.take(message);
+            yield_now().await;
         }
         self.held.ready()
     }
@@ -211,6 +218,8 @@ impl Changes {
             if let Some(revision) = self.take(message) {
                 return Some(Update::Progress(revision));
             }
+            // A long history can fill the queue as fast as this loop takes from it.
+            yield_now().await;
         }
     }
 
@@ -219,7 +228,7 @@ impl Changes {
         match message {
             WatchMessage::Events(events) => {
                 for event in events.iter().filter(|event| self.keys.contains(&event.kv.key)) {
-                    self.held.add(event.clone());
+                    self.held.add(event.kv.mod_revision, |change| change.follow(&self.selection, event));
                 }
                 // A single watcher delivers everything in order.
                 if self.selection.layers.len() == 1
@@ -251,13 +260,24 @@ impl Changes {
 
 #[cfg(test)]
 mod tests {
-    use model::{EventKind, KeyValue};
+    use model::{Event, EventKind, KeyValue};
+    use recipes::names::Namespace;
 
     use super::*;
+    use crate::config::set::ConfigSet;
+    use crate::request::query::Query;
 
-    fn event(key: &'static str, revision: i64) -> Event {
-        let kv = KeyValue { key: key.into(), mod_revision: Revision::new(revision), ..KeyValue::default() };
-        Event { kind: EventKind::Put, kv, previous: None }
+    fn selection() -> Selection {
+        let set = ConfigSet::parse(Namespace::default(), "shop", "prod").unwrap();
+        Selection::of(set, &mut Query::default()).unwrap()
+    }
+
+    /// Adds a change that moves the label of a layer to the release with the number of the revision.
+    fn add(held: &mut HeldBack, layer: usize, revision: i64) {
+        let key = selection().layers[layer].key("labels/live");
+        let kv = KeyValue { key, value: revision.to_string().into(), ..KeyValue::default() };
+        let event = Event { kind: EventKind::Put, kv, previous: None };
+        held.add(Revision::new(revision), |change| change.follow(&selection(), &event));
     }
 
     fn held() -> HeldBack {
@@ -272,9 +292,9 @@ mod tests {
     #[test]
     fn a_change_waits_for_the_watchers_that_are_behind() {
         let mut held = held();
-        held.add(event("prod", 9));
+        add(&mut held, 1, 9);
         assert_eq!(released(&mut held), [0; 0]);
-        held.add(event("base", 5));
+        add(&mut held, 0, 5);
         held.complete = Revision::new(7);
         assert_eq!((released(&mut held), held.ready()), (vec![5], 0));
         held.complete = Revision::new(9);
@@ -285,11 +305,11 @@ mod tests {
     fn held_back_changes_are_bounded() {
         let mut held = held();
         for revision in 2..=i64::try_from(HELD_BACK_MAX).unwrap() + 3 {
-            held.add(event("base", revision));
+            add(&mut held, usize::from(revision == 2), revision);
         }
         held.complete = Revision::new(i64::MAX);
-        let (revision, events) = held.next().unwrap();
-        assert_eq!((revision.get(), events.len(), held.ready()), (4, 1, HELD_BACK_MAX - 1));
-        assert_eq!(events.values().next().unwrap().kv.mod_revision, revision, "the newest of a key counts");
+        let (revision, change) = held.next().unwrap();
+        assert_eq!((revision.get(), held.ready()), (4, HELD_BACK_MAX - 1));
+        assert_eq!(change.versions(&selection()), [Some(4), Some(2)], "the newest of a key counts");
     }
 }

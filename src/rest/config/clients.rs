@@ -7,14 +7,14 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use bytes::Bytes;
 use model::{KeyRange, KeyValue, RangeRequest};
-use recipes::config::{AckOutcome, AckStatus, Acknowledge};
+use recipes::config::{AckOutcome, AckStatus, Acknowledge, Rollout, number};
 use recipes::names::SessionId;
 use recipes::{RecordBound, json_memory};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::config::draft::named;
-use crate::config::layers::{Client, Pointers, Selection, check_labels, parse_labels};
+use crate::config::draft::{named, read_together};
+use crate::config::layers::{Client, check_labels, parse_labels};
 use crate::config::set::{ClientPath, ConfigSet, LIVE, SetParams, SetPath, check_name, parse_version};
 use crate::lists::Listing;
 use crate::problem::{Kind, Problem};
@@ -342,10 +342,12 @@ pub(crate) async fn list(
     let read = RangeRequest::new(set.folder("clients/")).at(page.revision());
     let read = rest.handle.range(&caller, read).await.map_err(|error| page.problem(error))?;
     let revision = page.from.as_ref().map_or(read.revision, |place| place.revision);
-    let mut selection = Selection { layers: vec![set.clone()], own: 0, label, version: None, client: None };
-    let (_, pointers) = Pointers::read(&rest, &caller, &selection, revision).await?;
-    let (now, bytes) = (read.revision, bytes_of(&read.kvs));
+    let keys = [format!("labels/{label}").as_str(), "rollout"].map(|part| KeyRange::Single(set.key(part)));
+    let (_, [labelled, rollout]) = read_together(&rest, &caller, keys, revision).await?;
+    let (now, bytes) = (read.revision, bytes_of(read.kvs.iter().chain(&rollout)));
     let answer = || {
+        let labelled = labelled.first().and_then(|kv| number(&kv.value));
+        let rollout = rollout.first().and_then(|kv| Rollout::parse(&kv.value)).filter(|rollout| rollout.label == label);
         let (mut counts, mut behind, mut matching) = (BTreeMap::<u64, BTreeMap<Status, usize>>::new(), 0, Vec::new());
         let (limit, mut size, mut is_last) =
             (usize::try_from(page.limit).unwrap_or(usize::MAX), PageSize::default(), true);
@@ -353,9 +355,11 @@ pub(crate) async fn list(
             // Ignores values that another program wrote to these keys.
             let Some(report) = REPORT_BOUND.read::<StoredReport>(&kv.value) else { continue };
             *counts.entry(report.version).or_default().entry(report.status).or_default() += 1;
-            selection.client = Some(Client { name: name.clone(), labels: report.labels.clone() });
+            let client = Client { name: name.clone(), labels: report.labels.clone() };
+            let rolling = rollout.as_ref().filter(|rollout| client.is_selected(&set, rollout.steps_begun()));
             let runs = Some(report.version).filter(|_| report.status == Status::Applied);
-            let expected = pointers.versions(&selection)[selection.own].filter(|expected| runs != Some(*expected));
+            let expected =
+                rolling.map(|rollout| rollout.version).or(labelled).filter(|expected| runs != Some(*expected));
             behind += usize::from(expected.is_some());
             let document = report.document(&set, name, SessionId::of(kv.lease).to_string(), kv.mod_revision.get());
             let client = ClientDocument { expected, ..document };

@@ -157,8 +157,11 @@ pub(crate) async fn put(
     let created = before.first().is_none_or(|before| *before == Revision::ZERO);
     let status = if created { StatusCode::CREATED } else { StatusCode::OK };
     let location = (LOCATION, set.item_url(&key));
-    let written = WrittenItem { key, value: document(&item).value, mod_revision: revision.get(), created };
-    Ok(reply(status, revision, [(ETAG, format!("\"{revision}\"")), location], &written))
+    let answer = || {
+        let written = WrittenItem { key, value: document(&item).value, mod_revision: revision.get(), created };
+        reply(status, revision, [(ETAG, format!("\"{revision}\"")), location], &written)
+    };
+    Ok(rest.rendering.run(&set.namespace, item.value.len(), answer).await)
 }
 
 /// Deletes an item of the draft. Repeating it is safe.

@@ -246,7 +246,7 @@ async fn until_changed(
 ) -> Result<(Revision, Pointers), Problem> {
     let deadline = Instant::now() + wait;
     let before = pointers.versions(selection);
-    let mut changes = Changes::after(rest, selection, revision, pointers).await;
+    let mut changes = Changes::after(rest, caller, selection, revision, pointers).await;
     while let Ok(changed) = wait_for_clients(deadline, changes.next()).await {
         let Some((revision, pointers)) = changed else {
             return Pointers::read(rest, caller, selection, Revision::ZERO).await;

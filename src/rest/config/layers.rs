@@ -18,6 +18,7 @@ use sha2::{Digest, Sha256};
 use crate::config::draft::read_together;
 use crate::config::set::{BASE, ConfigSet, LIVE, check_client, check_name, parse_version};
 use crate::problem::Problem;
+use crate::rendering::render;
 use crate::request::query::Query;
 use crate::state::Rest;
 
@@ -180,33 +181,23 @@ pub(crate) fn position_of(set: &ConfigSet, client: &str) -> u64 {
     digest.iter().take(8).fold(0_u64, |number, byte| number << 8 | u64::from(*byte)) % 10_000
 }
 
-/// Labels and rollout of each layer at one revision.
-#[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Pointers {
-    layers: Vec<LayerPointers>,
-}
-
+/// The releases to which the labels and the rollout of each layer lead one client. A change has only some of them.
+///
+/// A rollout can be large, and a stream keeps its pointers for long. So they have only numbers.
 #[derive(Clone, Debug, Default, PartialEq)]
-struct LayerPointers {
-    label: Option<u64>,
-    live: Option<u64>,
-    rollout: Option<Rollout>,
-}
+pub(crate) struct Pointers(BTreeMap<(usize, Pointer), Option<u64>>);
 
-impl LayerPointers {
-    fn set(&mut self, selection: &Selection, part: &str, value: Option<&[u8]>) {
-        if part == "rollout" {
-            self.rollout = value.and_then(Rollout::parse);
-            return;
-        }
-        let label = part.strip_prefix("labels/");
-        if label == Some(&selection.label) {
-            self.label = value.and_then(number);
-        }
-        if label == Some(LIVE) {
-            self.live = value.and_then(number);
-        }
-    }
+/// A way to a release of a layer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Pointer {
+    /// The label that the client follows.
+    Label,
+    /// The label `live`, if the client follows another one.
+    Live,
+    /// A rollout to the client's label that has reached the client.
+    RolloutToLabel,
+    /// A rollout to `live` that has reached the client.
+    RolloutToLive,
 }
 
 impl Pointers {
@@ -217,7 +208,7 @@ impl Pointers {
         selection: &Selection,
         at: Revision,
     ) -> Result<(Revision, Self), Problem> {
-        let mut pointers = Self { layers: vec![LayerPointers::default(); selection.layers.len()] };
+        let mut pointers = Self::default();
         let mut seen = at;
         for (place, set) in selection.layers.iter().enumerate() {
             let parts = selection.pointers();
@@ -228,39 +219,53 @@ impl Pointers {
                 seen = revision;
             }
             for (part, kvs) in parts.iter().zip(found) {
-                pointers.layers[place].set(selection, part, kvs.first().map(|kv: &KeyValue| kv.value.as_ref()));
+                pointers.set(selection, place, part, kvs.first().map(|kv: &KeyValue| kv.value.as_ref()));
             }
         }
         Ok((seen, pointers))
     }
 
-    /// Applies a change.
+    /// Applies an event.
     pub(crate) fn follow(&mut self, selection: &Selection, event: &Event) {
         if let Some((place, part)) = selection.place(&event.kv.key) {
-            let value = (event.kind == EventKind::Put).then_some(&*event.kv.value);
-            self.layers[place].set(selection, part, value);
+            self.set(selection, place, part, (event.kind == EventKind::Put).then_some(&*event.kv.value));
         }
+    }
+
+    /// Applies a later change.
+    pub(crate) fn apply(&mut self, change: Self) {
+        self.0.extend(change.0);
     }
 
     /// The release of each layer.
     pub(crate) fn versions(&self, selection: &Selection) -> Vec<Option<u64>> {
-        let layers = self.layers.iter().enumerate();
-        let version = |(place, layer): (usize, &LayerPointers)| {
-            if place == selection.own && selection.version.is_some() {
-                return selection.version;
+        let version = |place: usize| {
+            let of = |pointer| self.0.get(&(place, pointer)).copied().flatten();
+            match of(Pointer::Label) {
+                _ if place == selection.own && selection.version.is_some() => selection.version,
+                None if place != selection.own => of(Pointer::RolloutToLive).or(of(Pointer::Live)),
+                named => of(Pointer::RolloutToLabel).or(named),
             }
-            let (label, named) = match layer.label {
-                None if place != selection.own => (LIVE, layer.live),
-                named => (selection.label.as_str(), named),
-            };
-            let rolling = layer.rollout.as_ref().filter(|rollout| rollout.label == label);
-            let is_among = |rollout: &&Rollout| {
-                let (client, set) = (selection.client.as_ref(), &selection.layers[place]);
-                client.is_some_and(|client| client.is_selected(set, rollout.steps_begun()))
-            };
-            rolling.filter(is_among).map(|rollout| rollout.version).or(named)
         };
-        layers.map(version).collect()
+        (0..selection.layers.len()).map(version).collect()
+    }
+
+    fn set(&mut self, selection: &Selection, place: usize, part: &str, value: Option<&[u8]>) {
+        let mut set = |pointer, version| _ = self.0.insert((place, pointer), version);
+        match part.strip_prefix("labels/") {
+            Some(label) if label == selection.label => set(Pointer::Label, value.and_then(number)),
+            Some(LIVE) => set(Pointer::Live, value.and_then(number)),
+            None if part == "rollout" => {
+                let rollout = selection.client.as_ref().zip(value).and_then(|(client, value)| {
+                    let rollout = render(value.len(), || Rollout::parse(value))?;
+                    client.is_selected(&selection.layers[place], rollout.steps_begun()).then_some(rollout)
+                });
+                let to = |label: &str| rollout.as_ref().filter(|rollout| rollout.label == label);
+                set(Pointer::RolloutToLabel, to(&selection.label).map(|rollout| rollout.version));
+                set(Pointer::RolloutToLive, to(LIVE).map(|rollout| rollout.version));
+            }
+            Some(_) | None => {}
+        }
     }
 }
 

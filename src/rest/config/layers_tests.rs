@@ -25,7 +25,7 @@ fn event(env: &str, part: &str, value: Option<String>) -> Event {
 /// The versions of the layers of `query` after these events.
 fn versions(query: &str, events: &[Event]) -> Vec<Option<u64>> {
     let selection = selection(query).unwrap();
-    let mut pointers = Pointers { layers: vec![LayerPointers::default(); selection.layers.len()] };
+    let mut pointers = Pointers::default();
     events.iter().for_each(|event| pointers.follow(&selection, event));
     pointers.versions(&selection)
 }
@@ -106,6 +106,25 @@ fn a_rollout_reaches_the_clients_of_its_steps() {
     assert_eq!(versions(&in_zone("a"), &at(RolloutState::Halted, &[zone("a")])), [None, Some(9)]);
     assert_eq!(versions(&in_zone("a"), &at(RolloutState::RolledBack, &[zone("a")])), [None, Some(2)]);
     assert_eq!(versions(&in_zone("a"), &at(RolloutState::Aborted, &[zone("a")])), [None, Some(2)]);
+}
+
+#[test]
+fn pointers_keep_only_the_version_of_a_rollout() {
+    let selection = selection("client=web-1").unwrap();
+    let after = |steps: usize| {
+        let mut pointers = Pointers::default();
+        pointers.follow(&selection, &rollout("prod", RolloutState::Running, vec![Scope::Percent(100); steps]));
+        pointers
+    };
+    assert_eq!(after(1), after(64));
+}
+
+#[test]
+fn a_layer_without_the_label_follows_the_rollout_to_live() {
+    let events = [label("base", "live", 1), rollout("base", RolloutState::Running, vec![Scope::Percent(100)])];
+    assert_eq!(versions("client=web-1&label=next", &events), [Some(9), None]);
+    let labelled = [&events[..], &[label("base", "next", 3)]].concat();
+    assert_eq!(versions("client=web-1&label=next", &labelled), [Some(3), None]);
 }
 
 #[test]

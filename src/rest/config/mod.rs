@@ -23,6 +23,7 @@ pub(crate) mod schema;
 pub(crate) mod secret;
 pub(crate) mod set;
 pub(crate) mod set_list;
+pub(crate) mod shared;
 pub(crate) mod transfer;
 pub(crate) mod watch;
 

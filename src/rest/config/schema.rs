@@ -51,7 +51,7 @@ pub(crate) async fn validate(
     schema: String,
     instance: Value,
 ) -> Result<(), Problem> {
-    rest.jobs.run(namespace, move || Ok(schema::validate(&read(schema.as_bytes())?, &instance)?)).await?
+    rest.jobs.run(namespace, move || Ok(schema::validate(&read_limited(schema.as_bytes())?, &instance)?)).await?
 }
 
 /// Checks that a text is a valid schema.
@@ -60,7 +60,15 @@ pub(crate) async fn check(rest: &Rest, namespace: &Namespace, text: Bytes) -> Re
 }
 
 fn check_here(text: &[u8]) -> Result<(), Problem> {
-    Ok(schema::check(&read(text)?)?)
+    Ok(schema::check(&read_limited(text)?)?)
+}
+
+/// Parses a schema that will be compiled. An import or another program can bring one of any size.
+fn read_limited(text: &[u8]) -> Result<Value, Problem> {
+    if text.len() > SCHEMA_BYTES_MAX {
+        return Err(Problem::new(Kind::ValueTooLarge, format!("a schema may have at most {SCHEMA_BYTES_MAX} bytes")));
+    }
+    read(text)
 }
 
 /// Parses a stored schema. It was checked when it was put.
@@ -185,6 +193,12 @@ async fn write(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_large_schema_is_not_compiled() {
+        let large = serde_json::json!({"title": "a".repeat(SCHEMA_BYTES_MAX)}).to_string();
+        assert_eq!(check_here(large.as_bytes()).unwrap_err().kind(), Kind::ValueTooLarge);
+    }
 
     #[test]
     fn an_invalid_schema_is_refused() {

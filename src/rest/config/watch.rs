@@ -4,6 +4,7 @@
 //! - A cursor names a revision. The stream reads the configuration at that revision from the store, and sends what has
 //!   changed since. If the store no longer has that revision, a `reset` sends the whole configuration.
 //! - A slow client does not hold up the stream. Changes that pile up become one event, marked `coalesced`.
+//! - Unsent events count for the user, as the keys that it follows. Above that limit, a stream ends with a problem.
 
 use axum::Extension;
 use axum::extract::State;
@@ -21,6 +22,7 @@ use crate::config::item::{ItemDocument, View};
 use crate::config::layers::{Pointers, Selection};
 use crate::config::releases::read::Effective;
 use crate::config::set::{SetParams, SetPath};
+use crate::config::shared::{Counted, Shared};
 use crate::events::framing::{Frame, Framing, Heartbeat, Source, respond};
 use crate::events::resume::{CursorReset, ResetReason, StreamStart};
 use crate::problem::{Kind, Problem};
@@ -176,10 +178,30 @@ struct ConfigStream {
     changes: Changes,
     /// The configuration that the client has after the last event.
     sent: Effective,
-    /// Frames that are ready to be sent.
-    ready: Vec<Frame>,
+    /// The frames of the event that is being sent, and the index of the next one.
+    ready: Option<(Shared<Vec<Frame>>, usize)>,
     heartbeat: Heartbeat,
     is_over: bool,
+}
+
+impl WatchOptions {
+    /// Renders the frames of an event about `bytes` of releases, and counts their memory for the user.
+    async fn render(
+        &self,
+        rest: &Rest,
+        bytes: usize,
+        frames: impl FnOnce() -> Result<Vec<Frame>, Problem>,
+    ) -> Result<Counted<Vec<Frame>>, Problem> {
+        let reserve = |bytes| rest.handle.reserve_followed(&self.caller.user, bytes).map_err(Problem::of_read);
+        let counted = || {
+            // A user above the limit is refused before the work.
+            reserve(0)?;
+            let frames = frames()?;
+            let memory = reserve(frames.iter().map(Frame::memory).sum())?;
+            Ok((frames, memory))
+        };
+        rest.rendering.run(&self.selection.set().namespace, bytes, counted).await
+    }
 }
 
 impl ConfigStream {
@@ -198,8 +220,8 @@ impl ConfigStream {
         };
         let (revision, pointers, sent) = Self::read_at(&rest, &options, Revision::ZERO).await?;
         let mut stream = Self::start(rest, options, revision, pointers, sent).await;
-        let frame = Self::snapshot_event(&stream.rest, &stream.options, &stream.sent, reset, revision).await?;
-        stream.ready.push(frame);
+        let event = Self::snapshot_event(&stream.rest, &stream.options, &stream.sent, reset, revision).await?;
+        stream.ready = Some((event, 0));
         Ok(stream)
     }
 
@@ -220,8 +242,8 @@ impl ConfigStream {
         let own = options.selection.range_of(options.selection.own);
         let heartbeat = Heartbeat::new(rest.draining.clone(), options.caller.expires_at());
         let heartbeat = heartbeat.while_readable(&rest.handle, &options.caller, own);
-        let changes = Changes::after(&rest, &options.selection, revision, pointers).await;
-        Self { rest, options, changes, sent, ready: Vec::new(), heartbeat, is_over: false }
+        let changes = Changes::after(&rest, &options.caller, &options.selection, revision, pointers).await;
+        Self { rest, options, changes, sent, ready: None, heartbeat, is_over: false }
     }
 
     /// An event with the whole configuration.
@@ -231,22 +253,22 @@ impl ConfigStream {
         sent: &Effective,
         reset: Option<CursorReset>,
         revision: Revision,
-    ) -> Result<Frame, Problem> {
+    ) -> Result<Shared<Vec<Frame>>, Problem> {
         let WatchOptions { selection, view, reveals, .. } = options;
-        let frame = || {
+        let frames = || {
             let config = ConfigDocument::of(rest, selection, (*view, *reveals), sent, revision)?;
             let to = rest.cursor(revision);
             let Some(CursorReset { reason, from }) = reset else {
-                return Ok(Frame::event("snapshot", &config).resumable(&to));
+                return Ok(vec![Frame::event("snapshot", &config).resumable(&to)]);
             };
-            Ok(Frame::event("reset", &ConfigReset { reason, from, to: to.to_string(), config }).resumable(&to))
+            Ok(vec![Frame::event("reset", &ConfigReset { reason, from, to: to.to_string(), config }).resumable(&to)])
         };
-        rest.rendering.run(&selection.set().namespace, sent.size(), frame).await
+        options.render(rest, sent.size(), frames).await.map(Shared::alone)
     }
 
     /// Prepares the events for the changes up to `revision`.
     async fn prepare_events(&mut self, mut revision: Revision) -> Result<(), Problem> {
-        let coalesced = self.changes.backlog() >= PILED_UP_MAX;
+        let coalesced = self.changes.backlog().await >= PILED_UP_MAX;
         if coalesced {
             revision = self.changes.catch_up().unwrap_or(revision);
         }
@@ -260,7 +282,8 @@ impl ConfigStream {
         let now = Effective::read(&self.rest, &self.options.caller, &self.options.selection, versions).await?;
         let (rest, options, before) = (&self.rest, &self.options, &self.sent);
         let announcement = Announcement { rest, options, before, now: &now, revision, coalesced };
-        self.ready = rest.rendering.share(announcement.identity(), announcement.render()).await?;
+        let event = rest.rendering.events.get_or_make(announcement.identity(), announcement.render()).await?;
+        self.ready = Some((event, 0));
         self.sent = now;
         Ok(())
     }
@@ -270,10 +293,11 @@ impl ConfigStream {
         let (seen, _) = self.changes.seen();
         let reset = CursorReset { reason: ResetReason::Compacted, from: self.rest.cursor(seen).to_string() };
         let (revision, pointers, sent) = Self::read_at(&self.rest, &self.options, Revision::ZERO).await?;
-        self.changes = Changes::after(&self.rest, &self.options.selection, revision, pointers).await;
+        self.changes =
+            Changes::after(&self.rest, &self.options.caller, &self.options.selection, revision, pointers).await;
         self.sent = sent;
-        let frame = Self::snapshot_event(&self.rest, &self.options, &self.sent, Some(reset), revision).await?;
-        self.ready.push(frame);
+        let event = Self::snapshot_event(&self.rest, &self.options, &self.sent, Some(reset), revision).await?;
+        self.ready = Some((event, 0));
         Ok(())
     }
 
@@ -295,11 +319,10 @@ impl Announcement<'_> {
         format!("{:?}", (layers, own, label, version, self.options.reveals, change))
     }
 
-    /// The frames of the event in reverse order.
-    async fn render(&self) -> Result<Vec<Frame>, Problem> {
+    /// The frames of the event.
+    async fn render(&self) -> Result<Counted<Vec<Frame>>, Problem> {
         let bytes = self.before.size() + self.now.size();
-        let frames = || Ok(self.frames(self.difference()?));
-        self.rest.rendering.run(&self.options.selection.set().namespace, bytes, frames).await
+        self.options.render(self.rest, bytes, || Ok(self.frames(self.difference()?))).await
     }
 
     fn difference(&self) -> Result<Vec<ItemChange>, Problem> {
@@ -341,7 +364,6 @@ impl Announcement<'_> {
             };
             if is_last {
                 frames.push(Frame::event("release", &document).resumable(&self.rest.cursor(self.revision)));
-                frames.reverse();
                 return frames;
             }
             frames.push(Frame::event("part", &document));
@@ -353,7 +375,9 @@ impl Announcement<'_> {
 impl Source for ConfigStream {
     async fn next(&mut self) -> Option<Frame> {
         loop {
-            if let Some(frame) = self.ready.pop() {
+            if let Some((frames, next)) = self.ready.take() {
+                let frame = frames[next].clone();
+                self.ready = (next + 1 < frames.len()).then_some((frames, next + 1));
                 return Some(frame);
             }
             if self.is_over {

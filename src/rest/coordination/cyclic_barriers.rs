@@ -88,7 +88,7 @@ async fn meet(request: Participation<ArrivalRequest>) -> Result<Response, Proble
     let Participation { rest, caller, resource: barrier, session, body } = request;
     let parties = check_parties(body.parties)?;
     let wait = wait::in_body(body.wait)?;
-    rest.check_lines(once(&parties_of(&barrier)))?;
+    rest.check_lines(&caller, once(&parties_of(&barrier)))?;
     let session = rest.handle.sessions().of_request(session).map_err(Problem::of_write)?;
     let generation = body.generation;
     let arrive = Arrive { prefix: barrier.prefix(), session: session.clone(), parties, generation };

@@ -84,7 +84,7 @@ async fn meet(request: Participation<EntryRequest>) -> Result<Response, Problem>
     let Participation { rest, caller, resource: barrier, session, body } = request;
     let parties = check_parties(body.parties)?;
     let wait = wait::in_body(body.wait)?;
-    rest.check_lines(once(&parties_of(&barrier)))?;
+    rest.check_lines(&caller, once(&parties_of(&barrier)))?;
     let session = rest.handle.sessions().of_request(session).map_err(Problem::of_write)?;
     let enter = Enter { prefix: barrier.prefix(), record: barrier.record(), session: session.clone(), count: parties };
     let entered = rest.unless_stopping(rest.handle.barriers().enter(caller.0, enter, wait)).await?;
@@ -138,7 +138,7 @@ pub(crate) async fn leave(
     let generation = query.positive("generation")?.map(i64::cast_unsigned);
     let wait = wait::in_query(&mut query)?;
     query.finish()?;
-    rest.check_lines(once(&parties_of(&barrier)))?;
+    rest.check_lines(&caller, once(&parties_of(&barrier)))?;
     let (prefix, lease) = (barrier.prefix(), session.lease());
     let leave = Leave { prefix, record: barrier.record(), lease, generation };
     let left = rest.unless_stopping(rest.handle.barriers().leave(caller.identity(), leave, wait)).await?;

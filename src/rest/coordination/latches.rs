@@ -106,7 +106,7 @@ pub(crate) async fn set(
     let count = request.count.filter(|count| (1..=LATCH_COUNT_MAX).contains(count));
     let count = count.ok_or_else(|| Problem::invalid(format!("count must be between 1 and {LATCH_COUNT_MAX}")))?;
     let parties = latch.meta();
-    rest.check_lines(once(&parties))?;
+    rest.check_lines(&caller, once(&parties))?;
     let recipe = SetLatch { key: key(&latch), parties, count };
     match rest.handle.run(caller.0, recipe).await.map_err(Problem::of_write)? {
         (revision, LatchOutcome::Counted { remaining, count, is_changed }) => {
@@ -194,7 +194,7 @@ pub(crate) async fn show(
 )]
 pub(crate) async fn drop_latch(Guarded(rest): Guarded, Call(caller, latch): Call) -> Result<Response, Problem> {
     let parties = latch.meta();
-    rest.check_lines(once(&parties))?;
+    rest.check_lines(&caller, once(&parties))?;
     let recipe = DropLatch { key: key(&latch), parties };
     rest.handle.run(caller.0, recipe).await.map_err(Problem::of_write)?;
     Ok(StatusCode::NO_CONTENT.into_response())

@@ -2,7 +2,8 @@
 
 use std::iter::once;
 
-use model::{Identity, KeyRange, KeyValue, RangeRequest};
+use bytes::Bytes;
+use model::{Identity, KeyValue};
 use node::Claim;
 use recipes::ResourceKind;
 use recipes::names::SessionId;
@@ -190,8 +191,9 @@ async fn leader_before(rest: &Rest, caller: &Identity, election: &Resource, clai
     let at = rest.at(caller, claim.revision);
     let ranking = if election.kind == ResourceKind::PriorityElections {
         // The leader's own key does not contain its term.
-        let read = at.range(RangeRequest::new(KeyRange::prefix(election.prefix()))).await.ok()?;
-        ranking(election, read.kvs.iter())
+        let leadership = at.key(Bytes::from(election.etcd_name() + "/leader")).await.ok()??;
+        let leader = at.key(election.claimable().record_key(leadership.lease)).await.ok()??;
+        ranking(election, [&leadership, &leader].into_iter())
     } else {
         ranking(election, once(claim.holder.as_ref()?))
     };

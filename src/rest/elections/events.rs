@@ -6,13 +6,15 @@ use axum::response::Response;
 use bytes::Bytes;
 use model::Revision;
 use node::Keys;
+use recipes::ResourceKind;
 use recipes::sync::Ranking;
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::elections::candidate::{Candidate, Leader, ranking, waiting_candidates};
-use crate::elections::candidates;
+use crate::elections::{CANDIDATES_MAX, candidates};
 use crate::events::framing::Frame;
+use crate::events::line_front::LineFront;
 use crate::events::resource_stream::ResourceEvents;
 use crate::events::subscription::Subscription;
 use crate::problem::Problem;
@@ -41,28 +43,49 @@ pub(crate) struct NoLeader {
 /// Streams the events of an election.
 pub(crate) async fn follow(election: Resource, subscription: Subscription) -> Result<Response, Problem> {
     let caller = subscription.caller.clone();
-    subscription.stream(election.prefix(), ElectionEvents { caller, election, leader: None, waiting: Vec::new() }).await
+    let (prefix, front) = (election.prefix(), LineFront::default());
+    subscription
+        .stream(prefix, ElectionEvents { caller, election, front, leader: None, waiting: Waiting::default() })
+        .await
 }
 
 /// The election, and the state that was sent last.
 struct ElectionEvents {
     caller: Caller,
     election: Resource,
+    front: LineFront,
     /// Token of the leader, and revision of its value.
     leader: Option<(Revision, Revision)>,
-    /// Keys of the waiting candidates, in their order.
-    waiting: Vec<Bytes>,
+    waiting: Waiting,
+}
+
+/// The waiting candidates, for comparisons.
+#[derive(Debug, Default, PartialEq, Eq)]
+struct Waiting {
+    /// Keys of those that events can show, in their order.
+    shown: Vec<Bytes>,
+    count: usize,
 }
 
 fn about_leader(ranking: &Ranking) -> Option<(Revision, Revision)> {
     Some((ranking.term?, ranking.line.first()?.mod_revision))
 }
 
-fn keys_of_waiting(ranking: &Ranking) -> Vec<Bytes> {
-    waiting_candidates(ranking).iter().map(|kv| kv.key.clone()).collect()
-}
-
 impl ElectionEvents {
+    /// The ranking, at least as far as events show it, and the waiting candidates.
+    fn rank(&mut self, keys: &Keys) -> (Ranking, Waiting) {
+        let (ranking, count) = if self.election.kind == ResourceKind::PriorityElections {
+            let ranking = ranking(&self.election, keys.iter());
+            let count = waiting_candidates(&ranking).len();
+            (ranking, count)
+        } else {
+            let front = self.front.first(keys, 1 + CANDIDATES_MAX);
+            (ranking(&self.election, front.into_iter()), keys.len().saturating_sub(1))
+        };
+        let shown = waiting_candidates(&ranking).iter().take(CANDIDATES_MAX).map(|kv| kv.key.clone()).collect();
+        (ranking, Waiting { shown, count })
+    }
+
     async fn leader(&self, rest: &Rest, name: &'static str, ranking: &Ranking, revision: Revision) -> Frame {
         match Leader::of(rest.at(&self.caller, revision), &self.election, ranking).await {
             Some(leader) => Frame::event(name, &leader),
@@ -70,24 +93,23 @@ impl ElectionEvents {
         }
     }
 
-    async fn candidates(&self, rest: &Rest, ranking: &Ranking, revision: Revision) -> Frame {
+    async fn candidates(&self, rest: &Rest, ranking: &Ranking, waiting: usize, revision: Revision) -> Frame {
         let candidates = candidates(rest, &self.caller, &self.election, ranking).await;
-        let waiting = waiting_candidates(ranking).len();
         Frame::event("candidates", &Candidates { candidates, waiting, revision: revision.get() })
     }
 }
 
 impl ResourceEvents for ElectionEvents {
     async fn snapshot(&mut self, rest: &Rest, keys: &Keys) -> Vec<Frame> {
-        self.resume_from(keys);
-        let ranking = ranking(&self.election, keys.iter());
+        let (ranking, waiting) = self.rank(keys);
+        (self.leader, self.waiting) = (about_leader(&ranking), waiting);
         let leader = self.leader(rest, "leader", &ranking, keys.revision()).await;
-        vec![leader, self.candidates(rest, &ranking, keys.revision()).await]
+        vec![leader, self.candidates(rest, &ranking, self.waiting.count, keys.revision()).await]
     }
 
     async fn changes(&mut self, rest: &Rest, keys: &Keys) -> Vec<Frame> {
-        let ranking = ranking(&self.election, keys.iter());
-        let (leader, waiting) = (about_leader(&ranking), keys_of_waiting(&ranking));
+        let (ranking, waiting) = self.rank(keys);
+        let leader = about_leader(&ranking);
         let token = |leader: Option<(Revision, Revision)>| leader.map(|(token, _)| token);
         let mut frames = Vec::new();
         if token(leader) != token(self.leader) {
@@ -96,14 +118,14 @@ impl ResourceEvents for ElectionEvents {
             frames.push(self.leader(rest, "proclaimed", &ranking, keys.revision()).await);
         }
         if waiting != self.waiting {
-            frames.push(self.candidates(rest, &ranking, keys.revision()).await);
+            frames.push(self.candidates(rest, &ranking, waiting.count, keys.revision()).await);
         }
         (self.leader, self.waiting) = (leader, waiting);
         frames
     }
 
     fn resume_from(&mut self, keys: &Keys) {
-        let ranking = ranking(&self.election, keys.iter());
-        (self.leader, self.waiting) = (about_leader(&ranking), keys_of_waiting(&ranking));
+        let (ranking, waiting) = self.rank(keys);
+        (self.leader, self.waiting) = (about_leader(&ranking), waiting);
     }
 }

@@ -25,6 +25,7 @@ use utoipa::ToSchema;
 use crate::claims::{made, placed, tag_of, token_in};
 use crate::elections::candidate::{Candidacy, Candidate, Leader, ranking, waiting_candidates};
 use crate::lists::Item;
+use crate::locks::by_creation;
 use crate::problem::{Facts, Kind, Problem};
 use crate::rendering::{bytes_of, render};
 use crate::request::body;
@@ -107,7 +108,7 @@ pub(crate) async fn campaign(request: Participation<CandidateRequest>) -> Result
     let value = encoding.unwrap_or_default().read(value.unwrap_or_default())?;
     let content_type = content_type.map(check_content_type).transpose()?;
     let (prefix, identity) = (election.prefix(), caller.identity());
-    rest.check_lines(once(&prefix))?;
+    rest.check_lines(&caller, once(&prefix))?;
     let outcome = if election.kind == ResourceKind::PriorityElections {
         let candidate = sync::Candidate { priority: priority.unwrap_or_default(), content_type, value };
         let session = rest.handle.sessions().of_request(session).map_err(Problem::of_write)?;
@@ -211,7 +212,7 @@ async fn step_down(
     let successor = query.text("transfer_to")?.map(|id| SessionId::parse(&id)).transpose()?;
     query.finish()?;
     let (prefix, lease, successor) = (election.prefix(), session.lease(), successor.map(SessionId::lease));
-    rest.check_lines(once(&prefix))?;
+    rest.check_lines(caller, once(&prefix))?;
     let left = rest.handle.run(caller.identity(), StepDown { prefix, lease, term, successor }).await;
     match left.map_err(Problem::of_write)?.1 {
         StepDownOutcome::Gone | StepDownOutcome::NotStanding => Ok(StatusCode::NO_CONTENT.into_response()),
@@ -242,7 +243,7 @@ pub(crate) async fn proclaim(
     let media_type = media_type.map(check_content_type).transpose()?;
     let value = body::read(body, rest.handle.config().request_bytes_max, Kind::ValueTooLarge).await?;
     let prefix = election.prefix();
-    rest.check_lines(once(&prefix))?;
+    rest.check_lines(&caller, once(&prefix))?;
     let (revision, proclaimed) = if election.kind == ResourceKind::PriorityElections {
         let announced_value = sync::Candidate { content_type: media_type, value, ..sync::Candidate::default() };
         let announced = rest.handle.run(caller.identity(), Announce::new(&prefix, term, announced_value.write())).await;
@@ -265,7 +266,7 @@ pub(crate) async fn proclaim(
 
 /// Shows an election with its leader and its candidates.
 pub(crate) async fn show(rest: Rest, caller: Caller, election: Resource) -> Result<Response, Problem> {
-    rest.check_lines(once(&election.prefix()))?;
+    rest.check_lines(&caller, once(&election.prefix()))?;
     let keys = rest.handle.keys(&caller, KeyRange::prefix(election.prefix())).await.map_err(Problem::of_read)?;
     let (ranking, revision) = (render(bytes_of(keys.iter()), || ranking(&election, keys.iter())), keys.revision());
     let mut shown = Election::of(rest.at(&caller, revision), &election, &ranking).await;
@@ -308,11 +309,17 @@ impl Election {
 
 impl Item for Election {
     async fn read(at: ReadAt<'_>, resource: Resource) -> Result<Option<Self>, node::Error> {
-        let read = at.range(RangeRequest::new(KeyRange::prefix(resource.prefix()))).await?;
+        // The oldest key and the number of keys describe a plain election.
+        let (prefix, is_plain) = (resource.prefix(), resource.kind == ResourceKind::Elections);
+        let range =
+            if is_plain { by_creation(&prefix).with_limit(1) } else { RangeRequest::new(KeyRange::prefix(prefix)) };
+        let read = at.range(range).await?;
         let ranking = ranking(&resource, read.kvs.iter());
         if ranking.line.is_empty() {
             return Ok(None);
         }
-        Ok(Some(Self::of(at, &resource, &ranking).await))
+        let mut election = Self::of(at, &resource, &ranking).await;
+        election.waiting += usize::try_from(read.count).unwrap_or(0).saturating_sub(read.kvs.len());
+        Ok(Some(election))
     }
 }

@@ -17,7 +17,7 @@ use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE, VARY};
 use axum::http::{HeaderMap, HeaderName, HeaderValue};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
-use model::{Identity, KeyRange, Right};
+use model::{Identity, KeyRange, Rejection, Right, Rights};
 use node::{Handle, PermissionWatch};
 use serde::Serialize;
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval};
@@ -64,6 +64,14 @@ impl Frame {
     pub(crate) fn event(name: &'static str, data: &impl Serialize) -> Self {
         let data = serde_json::to_string(data).expect("events are JSON objects");
         Self::Event { id: None, name, data }
+    }
+
+    /// Memory of its data in bytes.
+    pub(crate) fn memory(&self) -> usize {
+        match self {
+            Self::Event { data, .. } => data.capacity(),
+            Self::Goaway(_) | Self::Ping => 0,
+        }
     }
 
     /// The same event with a cursor.
@@ -214,10 +222,13 @@ pub(crate) struct Heartbeat {
     draining: Draining,
     /// Expiry of the access token that opened the stream.
     expires_at: Option<Instant>,
-    /// The client's permissions, and the range that it must be able to read.
-    permission: Option<(PermissionWatch, KeyRange)>,
+    /// The client's permissions, a range, and the rights that the client needs there.
+    permission: Option<(PermissionWatch, KeyRange, Needed)>,
     beats: Interval,
 }
+
+/// A check of the rights to a range.
+type Needed = fn(&Rights, &KeyRange) -> Result<(), Rejection>;
 
 impl Heartbeat {
     /// The heartbeat of a stream that ends when the member stops, or at `expires_at`.
@@ -232,12 +243,17 @@ impl Heartbeat {
 
     /// Also ends the stream when the client loses the right to read `range`.
     pub(crate) fn while_readable(self, handle: &Handle, identity: &Identity, range: KeyRange) -> Self {
-        Self { permission: Some((handle.auth().watch_permission(identity), range)), ..self }
+        self.while_permitted(handle, identity, range, |rights, range| rights.may(Right::Read, range))
+    }
+
+    /// Also ends the stream when the client loses the rights to `range` that `needed` checks.
+    pub(crate) fn while_permitted(self, handle: &Handle, identity: &Identity, range: KeyRange, needed: Needed) -> Self {
+        Self { permission: Some((handle.auth().watch_permission(identity), range, needed)), ..self }
     }
 
     fn is_denied(&mut self) -> bool {
-        let Some((permission, range)) = &mut self.permission else { return false };
-        permission.check(|rights| rights.may(Right::Read, range)).is_err()
+        let Some((permission, range, needed)) = &mut self.permission else { return false };
+        permission.check(|rights| needed(rights, range)).is_err()
     }
 
     /// Waits for `something`. That future must be cancel safe.
@@ -270,9 +286,9 @@ impl Heartbeat {
 }
 
 /// Returns when the client has lost the right to read the stream.
-async fn denied(permission: &mut Option<(PermissionWatch, KeyRange)>) {
+async fn denied(permission: &mut Option<(PermissionWatch, KeyRange, Needed)>) {
     match permission {
-        Some((permission, range)) => _ = permission.lost(|rights| rights.may(Right::Read, range)).await,
+        Some((permission, range, needed)) => _ = permission.lost(|rights| needed(rights, range)).await,
         None => std::future::pending().await,
     }
 }

@@ -9,6 +9,7 @@ use std::collections::VecDeque;
 
 use model::{KeyRange, Rejection, Revision};
 use node::{Error, KeyFollower, Keys, KeysUpdate};
+use tokio::task::yield_now;
 
 use crate::events::framing::{Awaited, Frame, Heartbeat, Source};
 use crate::events::resume::{CursorReset, Progress, ResetReason, StreamStart};
@@ -112,7 +113,11 @@ impl<T: ResourceEvents> Source for ResourceStream<T> {
                 return None;
             }
             match self.heartbeat.wait_for(self.follower.next_update()).await {
-                Awaited::Ready(Ok(update)) => self.queue_events(update).await,
+                Awaited::Ready(Ok(update)) => {
+                    self.queue_events(update).await;
+                    // A stream that is behind finds the next update at once.
+                    yield_now().await;
+                }
                 Awaited::Ready(Err(Error::Unavailable(node::Unavailable::Stopped))) | Awaited::End => {
                     self.is_over = true;
                     return Some(self.heartbeat.closing_event());

@@ -6,9 +6,11 @@ use node::WatchMessage;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::events::cursor::{Cursor, Epoch};
 use crate::events::framing::Frame;
+use crate::kv::snapshot::WatchOptions;
+use crate::rendering::bytes_of;
 use crate::request::value::{Encoding, KeyDocument, RequestedEncoding, show_key};
+use crate::state::Rest;
 
 /// Maximum number of changes of an event.
 const CHANGES_MAX: usize = 500;
@@ -75,27 +77,32 @@ impl PendingChanges {
     }
 
     /// The next part, and the revision that it completes. `None` at the end.
-    pub(crate) fn next(&mut self, epoch: Epoch, wanted: RequestedEncoding) -> Option<(Frame, Option<Revision>)> {
+    pub(crate) async fn next(&mut self, rest: &Rest, options: &WatchOptions) -> Option<(Frame, Option<Revision>)> {
         let WatchMessage::Events(events) = &self.message else { return None };
         let selection = events.selections().get(self.selection)?;
-        let mut changes = Vec::new();
+        let mut part = Vec::new();
         let mut bytes = 0;
         for event in selection.iter().skip(self.event).take(CHANGES_MAX) {
             bytes += event.kv.value.len();
-            if bytes > VALUE_BYTES && !changes.is_empty() {
+            if bytes > VALUE_BYTES && !part.is_empty() {
                 break;
             }
-            changes.push(KeyChange::of(event, wanted));
+            part.push(event);
         }
-        self.event += changes.len();
-        let revision = selection.revision();
-        let document = Changes { revision: revision.get(), changes };
-        if self.event < selection.len() {
-            return Some((Frame::event("part", &document), None));
+        let (revision, is_last) = (selection.revision(), self.event + part.len() == selection.len());
+        let render = || {
+            let changes = part.iter().map(|event| KeyChange::of(event, options.wanted)).collect();
+            Frame::event(if is_last { "change" } else { "part" }, &Changes { revision: revision.get(), changes })
+        };
+        let bytes = bytes_of(part.iter().map(|event| &event.kv));
+        let frame = rest.rendering.run_for(&options.caller, bytes, render).await;
+        if !is_last {
+            self.event += part.len();
+            return Some((frame, None));
         }
         self.selection += 1;
         self.event = 0;
-        let frame = Frame::event("change", &document).resumable(&Cursor { epoch, revision });
+        let frame = frame.resumable(&rest.cursor(revision));
         Some((frame, Some(revision)))
     }
 }

@@ -16,7 +16,7 @@ use crate::events::cursor::Cursor;
 use crate::kv::ReadConsistency;
 use crate::lists::start_of;
 use crate::problem::Problem;
-use crate::rendering::{bytes_of, render};
+use crate::rendering::bytes_of;
 use crate::request::caller::Caller;
 use crate::request::page::{Page, PageParams, PageToken};
 use crate::request::query::Query;
@@ -116,18 +116,22 @@ pub(crate) async fn list(State(rest): State<Rest>, caller: Caller, mut query: Qu
     let pinned = request.revision;
     let read = rest.handle.first_of_range(&caller, request.with_limit(page.limit)).await;
     let mut read = read.map_err(|error| page.problem(error))?;
-    wanted.cut(&mut read);
-    let revision = if pinned.get() > 0 { pinned } else { read.revision };
-    let last = read.kvs.last().filter(|_| read.more).map(|kv| kv.key.clone());
-    let document = KeyPage {
-        items: render(bytes_of(&read.kvs), || read.kvs.iter().map(|kv| wanted.document(kv)).collect()),
-        folders: None,
-        remaining: Some(read.count - i64::try_from(read.kvs.len()).unwrap_or(0)),
-        next_page_token: last.map(|last| PageToken { revision, prefix, after: last }.encode()),
-        revision: revision.get(),
-        cursor: Cursor { epoch: rest.epoch(), revision }.to_string(),
+    let bytes = bytes_of(&read.kvs);
+    let answer = || {
+        wanted.cut(&mut read);
+        let revision = if pinned.get() > 0 { pinned } else { read.revision };
+        let last = read.kvs.last().filter(|_| read.more).map(|kv| kv.key.clone());
+        let document = KeyPage {
+            items: read.kvs.iter().map(|kv| wanted.document(kv)).collect(),
+            folders: None,
+            remaining: Some(read.count - i64::try_from(read.kvs.len()).unwrap_or(0)),
+            next_page_token: last.map(|last| PageToken { revision, prefix, after: last }.encode()),
+            revision: revision.get(),
+            cursor: Cursor { epoch: rest.epoch(), revision }.to_string(),
+        };
+        reply(StatusCode::OK, read.revision, [], &document)
     };
-    Ok(reply(StatusCode::OK, read.revision, [], &document))
+    Ok(rest.rendering.run_for(&caller, bytes, answer).await)
 }
 
 /// Lists the keys and folders directly below a prefix.
@@ -151,31 +155,39 @@ async fn list_folder(
         names_only: false,
     };
     let mut part = rest.handle.folder(caller, request).await.map_err(|error| page.problem(error))?;
-    let fitting = wanted.fitting(part.entries.iter().map(|entry| match entry {
-        Entry::Key(kv) => &kv.value[..],
-        Entry::Folder { .. } => &[],
-    }));
-    part.next = part.entries.get(fitting).map(start_of).cloned().or(part.next);
-    part.entries.truncate(fitting);
-    let (mut items, mut folders) = (Vec::new(), Vec::new());
-    for entry in part.entries {
-        match entry {
-            Entry::Key(kv) => items.push(wanted.document(&kv)),
-            Entry::Folder { prefix, keys } => {
-                let managed = is_managed(&prefix);
-                let (prefix, prefix_encoding) = show_key(&prefix);
-                folders.push(KeyFolder { prefix, prefix_encoding, keys: keys.unwrap_or(0), managed });
+    let bytes_of_entry = |entry: &Entry| match entry {
+        Entry::Key(kv) => bytes_of([kv]),
+        Entry::Folder { prefix, .. } => prefix.len(),
+    };
+    let bytes = part.entries.iter().map(bytes_of_entry).sum();
+    let answer = move || {
+        let fitting = wanted.fitting(part.entries.iter().map(|entry| match entry {
+            Entry::Key(kv) => &kv.value[..],
+            Entry::Folder { .. } => &[],
+        }));
+        part.next = part.entries.get(fitting).map(start_of).cloned().or(part.next);
+        part.entries.truncate(fitting);
+        let (mut items, mut folders) = (Vec::new(), Vec::new());
+        for entry in part.entries {
+            match entry {
+                Entry::Key(kv) => items.push(wanted.document(&kv)),
+                Entry::Folder { prefix, keys } => {
+                    let managed = is_managed(&prefix);
+                    let (prefix, prefix_encoding) = show_key(&prefix);
+                    folders.push(KeyFolder { prefix, prefix_encoding, keys: keys.unwrap_or(0), managed });
+                }
             }
         }
-    }
-    let revision = part.at;
-    let document = KeyPage {
-        items,
-        folders: Some(folders),
-        remaining: None,
-        next_page_token: part.next.map(|after| PageToken { revision, prefix, after }.encode()),
-        revision: revision.get(),
-        cursor: rest.cursor(revision).to_string(),
+        let revision = part.at;
+        let document = KeyPage {
+            items,
+            folders: Some(folders),
+            remaining: None,
+            next_page_token: part.next.map(|after| PageToken { revision, prefix, after }.encode()),
+            revision: revision.get(),
+            cursor: rest.cursor(revision).to_string(),
+        };
+        reply(StatusCode::OK, revision, [], &document)
     };
-    Ok(reply(StatusCode::OK, revision, [], &document))
+    Ok(rest.rendering.run_for(caller, bytes, answer).await)
 }

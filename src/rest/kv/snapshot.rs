@@ -4,11 +4,12 @@
 //! the work grows with the square of the number of parts.
 
 use bytes::Bytes;
-use model::{KeyRange, RangeRequest, Revision};
+use model::{KeyRange, KeyValue, RangeRequest, Revision};
 
 use crate::problem::{Kind, Problem};
+use crate::rendering::{bytes_of, render};
 use crate::request::caller::Caller;
-use crate::request::value::{KeyDocument, RequestedEncoding};
+use crate::request::value::RequestedEncoding;
 use crate::state::Rest;
 
 /// Maximum number of keys of a snapshot.
@@ -32,7 +33,7 @@ pub(crate) struct WatchOptions {
 /// A part of a snapshot.
 #[derive(Debug)]
 pub(crate) struct SnapshotPart {
-    pub(crate) items: Vec<KeyDocument>,
+    pub(crate) kvs: Vec<KeyValue>,
     /// Revision of the snapshot.
     pub(crate) revision: Revision,
     /// First key of the next part; `None` for the last part.
@@ -66,9 +67,8 @@ pub(crate) async fn next_part(
 async fn read(rest: &Rest, options: &WatchOptions, request: RangeRequest) -> Result<(SnapshotPart, i64), Problem> {
     let read = rest.handle.first_of_range(&options.caller, request.with_limit(PIECE_KEYS)).await;
     let mut read = read.map_err(Problem::of_read)?;
-    options.wanted.cut(&mut read);
+    render(bytes_of(&read.kvs), || options.wanted.cut(&mut read));
     let last = read.kvs.last().filter(|_| read.more);
     let next = last.map(|kv| Bytes::from([kv.key.as_ref(), &[0]].concat()));
-    let items = read.kvs.iter().map(|kv| options.wanted.document(kv)).collect();
-    Ok((SnapshotPart { items, revision: read.revision, next }, read.count))
+    Ok((SnapshotPart { kvs: read.kvs, revision: read.revision, next }, read.count))
 }

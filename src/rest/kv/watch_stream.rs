@@ -6,8 +6,8 @@
 //! - The memory for a slow client is bounded. The hub fills one queue, and reads the rest from history when the client
 //!   catches up. If that history is compacted meanwhile, the client gets a reset.
 
-use model::Revision;
-use node::{WatchMessage, WatchRequest, WatchStream};
+use model::{KeyValue, Revision};
+use node::{ReaderId, WatchMessage, WatchRequest, WatchStream};
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -16,6 +16,7 @@ use crate::events::resume::{CursorReset, Progress, ResetReason, StreamStart};
 use crate::kv::changes::PendingChanges;
 use crate::kv::snapshot::{self, SnapshotPart, WatchOptions};
 use crate::problem::Problem;
+use crate::rendering::bytes_of;
 use crate::request::value::KeyDocument;
 use crate::state::Rest;
 
@@ -89,26 +90,34 @@ impl KeyStream {
     async fn live_after(&mut self, revision: Revision) -> Phase {
         self.sent = revision;
         let stream = self.rest.handle.watch(QUEUED_MESSAGES);
-        stream.set_reader(&self.options.caller.user);
+        stream.set_reader(ReaderId::of_user(&self.options.caller.user));
         stream.create(WatchRequest::new(self.options.range.clone()).starting_at(revision.next())).await;
         Phase::Live { stream, pending: None }
     }
 
     /// Renders a part of a snapshot, and reads the next one.
     async fn send_part(&mut self, reset: Option<CursorReset>, part: SnapshotPart) -> Frame {
-        let SnapshotPart { items, revision, next } = part;
-        let document = Snapshot { revision: revision.get(), items };
+        let SnapshotPart { kvs, revision, next } = part;
         let Some(start) = next else {
             self.phase = self.live_after(revision).await;
-            return self.complete(reset, document);
+            return self.render(&kvs, revision, |snapshot| self.complete(reset, snapshot)).await;
         };
         match snapshot::next_part(&self.rest, &self.options, start, revision).await {
             Ok(part) => {
                 self.phase = Phase::Snapshot { reset, part };
-                Frame::event("part", &document)
+                self.render(&kvs, revision, |snapshot| Frame::event("part", &snapshot)).await
             }
             Err(problem) => self.fail(problem),
         }
+    }
+
+    /// Renders keys of a snapshot as an event.
+    async fn render(&self, kvs: &[KeyValue], revision: Revision, event: impl FnOnce(Snapshot) -> Frame) -> Frame {
+        let render = || {
+            let items = kvs.iter().map(|kv| self.options.wanted.document(kv)).collect();
+            event(Snapshot { revision: revision.get(), items })
+        };
+        self.rest.rendering.run_for(&self.options.caller, bytes_of(kvs), render).await
     }
 
     /// The event that completes a snapshot.
@@ -165,10 +174,9 @@ impl KeyStream {
     }
 
     /// The next part of the last message.
-    fn next_change(&mut self) -> Option<Frame> {
-        let (epoch, wanted) = (self.rest.epoch(), self.options.wanted);
+    async fn next_change(&mut self) -> Option<Frame> {
         let Phase::Live { pending, .. } = &mut self.phase else { return None };
-        let (frame, revision) = pending.as_mut()?.next(epoch, wanted)?;
+        let (frame, revision) = pending.as_mut()?.next(&self.rest, &self.options).await?;
         self.sent = revision.unwrap_or(self.sent);
         Some(frame)
     }
@@ -177,7 +185,7 @@ impl KeyStream {
 impl Source for KeyStream {
     async fn next(&mut self) -> Option<Frame> {
         loop {
-            if let Some(frame) = self.next_change() {
+            if let Some(frame) = self.next_change().await {
                 return Some(frame);
             }
             match std::mem::replace(&mut self.phase, Phase::Over) {

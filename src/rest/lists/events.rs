@@ -12,7 +12,7 @@ use axum::http::HeaderMap;
 use axum::response::Response;
 use bytes::Bytes;
 use model::{KeyRange, Rejection, Revision};
-use node::{Error, FolderRequest, WatchMessage, WatchRequest, WatchStream};
+use node::{Error, FolderRequest, ReaderId, WatchMessage, WatchRequest, WatchStream};
 use recipes::ResourceKind;
 use recipes::names::Namespace;
 use serde::Serialize;
@@ -256,7 +256,7 @@ impl ListStream {
         (self.seen, self.due) = (revision, Instant::now());
         self.changed.clear();
         let stream = self.rest.handle.watch(QUEUED_MESSAGES);
-        stream.set_reader(&self.list.caller.user);
+        stream.set_reader(ReaderId::of_user(&self.list.caller.user));
         let range = KeyRange::prefix(self.list.prefix.clone());
         stream.create(WatchRequest::new(range).starting_at(revision.next())).await;
         Phase::Live(stream)

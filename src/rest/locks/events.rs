@@ -9,6 +9,7 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::events::framing::Frame;
+use crate::events::line_front::LineFront;
 use crate::events::resource_stream::ResourceEvents;
 use crate::events::subscription::Subscription;
 use crate::locks::holder::Waiter;
@@ -67,12 +68,15 @@ pub(crate) struct LockQueue {
 )]
 pub(crate) async fn follow(lock: Resource, subscription: Subscription) -> Result<Response, Problem> {
     let caller = subscription.caller.clone();
-    subscription.stream(lock.prefix(), LockEvents { caller, lock, sent: Line::default() }).await
+    subscription
+        .stream(lock.prefix(), LockEvents { caller, lock, front: LineFront::default(), sent: Line::default() })
+        .await
 }
 
 struct LockEvents {
     caller: Caller,
     lock: Resource,
+    front: LineFront,
     /// The state that was sent last.
     sent: Line,
 }
@@ -87,59 +91,57 @@ struct Line {
     waiting: usize,
 }
 
-/// The claims in the order of the queue, the holder's claim first.
-fn in_line(keys: &Keys) -> Vec<&KeyValue> {
-    let mut line: Vec<&KeyValue> = keys.iter().collect();
-    line.sort_by_key(|kv| (kv.create_revision, &kv.key));
-    line
-}
-
 impl Line {
-    fn of(line: &[&KeyValue]) -> Self {
+    fn of(line: &[&KeyValue], keys: &Keys) -> Self {
         Self {
             holder: line.first().map(|kv| (kv.create_revision, recipes::is_ended(&kv.value))),
-            queue: line.iter().skip(1).take(SHOWN_MAX).map(|kv| kv.create_revision).collect(),
-            waiting: line.len().saturating_sub(1),
+            queue: line.iter().skip(1).map(|kv| kv.create_revision).collect(),
+            waiting: keys.len().saturating_sub(1),
         }
     }
 }
 
 impl LockEvents {
+    /// The claims that events show, the holder's claim first.
+    fn shown<'k>(&mut self, keys: &'k Keys) -> Vec<&'k KeyValue> {
+        self.front.first(keys, 1 + SHOWN_MAX)
+    }
+
     async fn holder(&self, rest: &Rest, line: &[&KeyValue], revision: i64) -> Frame {
         let Some(kv) = line.first() else { return Frame::event("free", &LockFree { revision }) };
         let holder = Holder::of(rest, &self.caller, &self.lock, kv).await;
         Frame::event("held", &LockHeld { holder, revision })
     }
 
-    async fn queue(&self, rest: &Rest, line: &[&KeyValue], revision: i64) -> Frame {
-        let waiters = line.iter().skip(1).take(SHOWN_MAX).copied().collect();
+    async fn queue(&self, rest: &Rest, line: &[&KeyValue], waiting: usize, revision: i64) -> Frame {
+        let waiters = line.iter().skip(1).copied().collect();
         let queue = queue_of(rest, &self.caller, &self.lock, waiters).await;
-        Frame::event("queue", &LockQueue { queue, waiting: line.len().saturating_sub(1), revision })
+        Frame::event("queue", &LockQueue { queue, waiting, revision })
     }
 }
 
 impl ResourceEvents for LockEvents {
     async fn snapshot(&mut self, rest: &Rest, keys: &Keys) -> Vec<Frame> {
         self.resume_from(keys);
-        let (line, revision) = (in_line(keys), keys.revision().get());
-        vec![self.holder(rest, &line, revision).await, self.queue(rest, &line, revision).await]
+        let (line, revision) = (self.shown(keys), keys.revision().get());
+        vec![self.holder(rest, &line, revision).await, self.queue(rest, &line, self.sent.waiting, revision).await]
     }
 
     async fn changes(&mut self, rest: &Rest, keys: &Keys) -> Vec<Frame> {
-        let (line, revision) = (in_line(keys), keys.revision().get());
-        let now = Line::of(&line);
+        let (line, revision) = (self.shown(keys), keys.revision().get());
+        let now = Line::of(&line, keys);
         let mut frames = Vec::new();
         if now.holder != self.sent.holder {
             frames.push(self.holder(rest, &line, revision).await);
         }
         if (&now.queue, now.waiting) != (&self.sent.queue, self.sent.waiting) {
-            frames.push(self.queue(rest, &line, revision).await);
+            frames.push(self.queue(rest, &line, now.waiting, revision).await);
         }
         self.sent = now;
         frames
     }
 
     fn resume_from(&mut self, keys: &Keys) {
-        self.sent = Line::of(&in_line(keys));
+        self.sent = Line::of(&self.shown(keys), keys);
     }
 }

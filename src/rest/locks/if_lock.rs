@@ -70,7 +70,7 @@ impl FromRequestParts<Rest> for Guarded {
                 let permitted = rest.handle.auth().permit_read(&identity, &KeyRange::prefix(prefix.clone()));
                 permitted.map_err(|rejection| unreadable(rejection, prefix))?;
             }
-            rest.check_lines(guards.iter().map(|guard| &guard.prefix))?;
+            rest.check_lines(&identity, guards.iter().map(|guard| &guard.prefix))?;
             rest.handle = rest.handle.while_held(&guards).map_err(|invalid| Problem::invalid(invalid.to_string()))?;
         }
         Ok(Self(rest))

@@ -226,7 +226,7 @@ pub(crate) async fn set_limit(
 ) -> Result<Response, Problem> {
     let limit = request.limit.ok_or_else(|| Problem::invalid("limit is missing: the number of permits"))?;
     let prefix = resource.prefix();
-    rest.check_lines(once(&prefix))?;
+    rest.check_lines(&caller, once(&prefix))?;
     let set = SetLimit { prefix, key: resource.record(), limit };
     let (revision, outcome) = rest.handle.run(caller.0, set).await.map_err(Problem::of_write)?;
     let status = if outcome.previous.is_some() { StatusCode::OK } else { StatusCode::CREATED };

@@ -22,11 +22,15 @@ use crate::state::Rest;
 const LIFE_SECONDS: u64 = 3600;
 
 /// The resources of a claim, by names that are unique across namespaces. Locks and elections have their names for etcd clients.
+///
+/// In namespace `-`, a client can give any resource the name of a lock, and hold it while another client holds the lock. So only the kinds that
+/// wait in the line of the lock have `lock`.
 #[derive(Debug, Serialize)]
 #[serde(untagged)]
 enum Held {
     One { lock: String },
-    // It has no `lock`, because in namespace `-` a client can give its set the name of any lock.
+    ReadWrite { rw_lock: String },
+    Permits { semaphore: String },
     Set { lock_set: String, locks: Vec<String> },
 }
 
@@ -83,13 +87,17 @@ impl From<&PublicKey> for Jwk {
 impl Held {
     /// The locks of a set come from the places of the claim, because clients can rewrite its record.
     fn of(resource: &Resource, claim: &Claim) -> Self {
-        if resource.kind != ResourceKind::LockSets {
-            return Self::One { lock: resource.etcd_name() };
-        }
         let name = |place: &Place| Some(String::from_utf8_lossy(place.line().strip_suffix(b"/")?).into_owned());
-        let lock_set =
-            format!("/{}/{}/{}", resource.namespace.as_str(), resource.kind.folder(), escape(&resource.name));
-        Self::Set { lock_set, locks: claim.places.iter().filter_map(name).collect() }
+        let own = || format!("/{}/{}/{}", resource.namespace.as_str(), resource.kind.folder(), escape(&resource.name));
+        match resource.kind {
+            ResourceKind::RwLocks => Self::ReadWrite { rw_lock: resource.etcd_name() },
+            // Each namespace has its own limit, even for the same line.
+            ResourceKind::Semaphores => Self::Permits { semaphore: own() },
+            ResourceKind::LockSets => {
+                Self::Set { lock_set: own(), locks: claim.places.iter().filter_map(name).collect() }
+            }
+            _ => Self::One { lock: resource.etcd_name() },
+        }
     }
 }
 

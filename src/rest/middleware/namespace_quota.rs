@@ -6,8 +6,8 @@
 //! ```
 //!
 //! Each voting member grants an equal share of a quota, rounded up, without a call to the other members. Keepalives and releases are never refused
-//! and never counted, because a throttled keepalive loses locks. While authentication is on, only authenticated requests count: and only those
-//! of callers with a right in the namespace: so a stranger cannot use up a share.
+//! and never counted, because a throttled keepalive loses locks. While authentication is on, only the requests of callers with a right in
+//! the namespace count, so a stranger cannot use up a share. A refused write counts only for its subject.
 
 use std::fmt::Write;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use api::TokenGrant;
 use axum::extract::Request;
-use axum::http::{HeaderMap, HeaderName, HeaderValue, Method};
+use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
 use axum::response::{IntoResponse, Response};
 use model::{Identity, KeyRange, Quota, Right, namespace_of};
 use percent_encoding::percent_decode_str;
@@ -31,6 +31,9 @@ use crate::state::Rest;
 
 const RATE_LIMIT: HeaderName = HeaderName::from_static("ratelimit");
 const RATE_LIMIT_POLICY: HeaderName = HeaderName::from_static("ratelimit-policy");
+
+/// The policy for the writes of all subjects together.
+const WRITES: &str = "writes";
 
 /// Delay before the next try: writes are counted by the second, and the end of a stream or a wait cannot be predicted.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
@@ -68,23 +71,30 @@ where
     let members = rest.handle.cluster().members().iter().filter(|member| !member.is_learner()).count().max(1) as u64;
     let quota = share_of(quota, members);
     let mut states = Vec::new();
-    match admit(&rest.quota_usage.of(&namespace), &quota, &request, &subject.user, &mut states) {
+    let usage = rest.quota_usage.of(&namespace);
+    let admitted = admit(&usage, &quota, &request, &subject.user, &mut states);
+    let is_counted = admitted.as_ref().err() != Some(&WRITES) && states.iter().any(|state| state.policy == WRITES);
+    let mut response = match admitted {
+        // Only a stream keeps its slot after the answer has begun.
         Ok(place) => {
             let response = next(request).await;
-            // Only a stream keeps its slot after the answer has begun.
-            let mut response = match place {
+            match place {
                 Some(place) => keep_with_stream(response, || place),
                 None => response,
-            };
-            write_headers(&states, response.headers_mut());
-            response
+            }
         }
-        Err(policy) => {
-            let mut response = exceeded(&namespace, policy, &states).into_response();
-            write_headers(&states, response.headers_mut());
-            response
-        }
+        Err(policy) => exceeded(&namespace, policy, &states).into_response(),
+    };
+    if let Some(limit) = quota.writes_per_second.filter(|_| is_counted && is_refusal(response.status())) {
+        usage.writes.give_back(limit);
     }
+    write_headers(&states, response.headers_mut());
+    response
+}
+
+/// Whether a write was refused for its own defects or rights. One that only lost against another write was not.
+fn is_refusal(status: StatusCode) -> bool {
+    status.is_client_error() && !matches!(status, StatusCode::CONFLICT | StatusCode::PRECONDITION_FAILED)
 }
 
 /// Whether the caller may read or change some keys of the namespace. Requests of others are refused, and must not use up its quotas.
@@ -124,7 +134,7 @@ fn admit(
     // The quota of the subject comes first, so that a greedy subject does not use up the quota of all.
     for (policy, limit, writes, who) in [
         ("writes-of-subject", quota.writes_per_second_per_subject, &usage.writes_of_subjects, subject),
-        ("writes", quota.writes_per_second, &usage.writes, ""),
+        (WRITES, quota.writes_per_second, &usage.writes, ""),
     ] {
         let Some(limit) = limit.filter(|_| is_write) else { continue };
         let left = writes.count(limit, who);
@@ -134,7 +144,9 @@ fn admit(
     let (policy, limit, slots) = if is_stream(request) {
         ("streams", quota.streams, &usage.streams)
     } else if may_wait(request) {
-        ("waiters", quota.waiters, &usage.waiters)
+        // Reads leave a quarter of the slots free, so that readers cannot stop all claims.
+        let limit = quota.waiters.map(|limit| if is_write { limit } else { limit - limit / 4 });
+        ("waiters", limit, &usage.waiters)
     } else {
         return Ok(None);
     };

@@ -30,7 +30,11 @@ pub(crate) struct NamespaceUsage {
 
 /// Counts the writes of a second for each subject.
 #[derive(Debug, Default)]
-pub(crate) struct Writes(Mutex<Option<(NonZeroU32, Arc<Limiter>)>>);
+pub(crate) struct Writes {
+    limiter: Mutex<Option<(NonZeroU32, Arc<Limiter>)>>,
+    /// Counted writes that were given back. They are used when the limiter has none left.
+    spare: AtomicU64,
+}
 
 /// A slot of a quota. Dropping it frees it.
 pub(crate) struct Slot(Arc<AtomicU64>);
@@ -60,18 +64,26 @@ impl Writes {
         if limiter.len() > REMEMBERED_MAX {
             limiter.retain_recent();
         }
-        limiter.check_key(&who.to_owned()).ok().map(|left| left.remaining_burst_capacity())
+        let left = limiter.check_key(&who.to_owned()).ok().map(|left| left.remaining_burst_capacity());
+        let take = |spare: u64| spare.checked_sub(1);
+        left.or_else(|| self.spare.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take).ok().map(|_| 0))
+    }
+
+    /// Gives a counted write back, for any subject. At most `limit` writes are kept in this way.
+    pub(crate) fn give_back(&self, limit: u64) {
+        _ = self.spare.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |spare| (spare < limit).then(|| spare + 1));
     }
 
     /// The limiter for a rate. A change of the rate resets all counts.
     fn limiter(&self, rate: NonZeroU32) -> Arc<Limiter> {
-        let mut known = self.0.lock();
+        let mut known = self.limiter.lock();
         if let Some((_, limiter)) = known.as_ref().filter(|(known, _)| *known == rate) {
             return Arc::clone(limiter);
         }
         let limiter = RateLimiter::dashmap(Rate::per_second(rate)).with_middleware::<StateInformationMiddleware>();
         let limiter = Arc::new(limiter);
         *known = Some((rate, Arc::clone(&limiter)));
+        self.spare.store(0, Ordering::Relaxed);
         limiter
     }
 }

@@ -1,12 +1,12 @@
 //! Bodies of requests, bounded in size and in time.
 
-use api::{ARRIVAL_DEADLINE, RequestMemoryExceeded, convert};
+use api::{ARRIVAL_DEADLINE, RequestMemoryExceeded, convert, whole_body};
 use axum::body::{Body, HttpBody};
 use axum::extract::{FromRequest, Request};
 use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderMap, HeaderValue};
 use bytes::Bytes;
-use http_body_util::{BodyExt, LengthLimitError, Limited};
+use http_body_util::LengthLimitError;
 use node::wait_for_clients;
 use serde::de::DeserializeOwned;
 use tokio::time::Instant;
@@ -54,9 +54,8 @@ pub(crate) async fn read(body: Body, bytes_max: usize, too_large: Kind) -> Resul
     if HttpBody::size_hint(&body).lower() > bytes_max as u64 {
         return Err(refusal());
     }
-    let arrival = Limited::new(body, bytes_max).collect();
-    match wait_for_clients(Instant::now() + ARRIVAL_DEADLINE, arrival).await {
-        Ok(Ok(whole)) => Ok(whole.to_bytes()),
+    match wait_for_clients(Instant::now() + ARRIVAL_DEADLINE, whole_body(body, bytes_max)).await {
+        Ok(Ok(whole)) => Ok(whole),
         Ok(Err(error)) if error.is::<LengthLimitError>() => Err(refusal()),
         Ok(Err(error)) if RequestMemoryExceeded::is_cause_of(&*error) => {
             Err(rate_limit::refusal(&RequestMemoryExceeded.to_string()))

@@ -81,5 +81,5 @@ pub(crate) async fn claimed_resources(at: ReadAt<'_>, namespace: &Namespace, ses
 /// The record in a claim's key.
 async fn record_of(at: ReadAt<'_>, key: Bytes) -> ClaimRecord {
     let Some(kv) = at.key(key).await.ok().flatten() else { return ClaimRecord::default() };
-    ClaimRecord::read(&kv.value)
+    ClaimRecord::of(&kv)
 }

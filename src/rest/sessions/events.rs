@@ -16,7 +16,7 @@ use axum::response::Response;
 use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
-use model::{KeyRange, Revision};
+use model::{KeyRange, Revision, Right};
 use node::{Claim, DisconnectGrace, SessionChange, SessionFact, SessionFeed};
 use recipes::names::{Namespace, SessionId};
 use serde::Serialize;
@@ -104,10 +104,11 @@ pub(crate) async fn follow(
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
     let framing = Framing::accepted(&headers).unwrap_or(Framing::EventStream);
-    let info = rest.handle.sessions().find_own(&caller, id.lease(), &namespace.session_record(id)).await;
-    info.map_err(Problem::of_read)?.ok_or_else(|| not_found(id))?;
     let record = find_record(&rest, &caller, &namespace, id).await.map_err(Problem::of_read)?;
     let record = record.ok_or_else(|| not_found(id))?;
+    // After the read, which has brought this member up to date.
+    let info = rest.handle.sessions().find_own(&caller, id.lease(), &namespace.session_record(id)).await;
+    info.map_err(Problem::of_read)?.ok_or_else(|| not_found(id))?;
     let feed = rest.handle.sessions().follow(id.lease()).await.map_err(Problem::of_read)?;
     let grace = record.disconnect_grace_s.and_then(|seconds| i64::try_from(seconds).ok());
     let grace = grace.map(|seconds| rest.handle.sessions().disconnect_grace(caller.identity(), id.lease(), seconds));
@@ -117,8 +118,10 @@ pub(crate) async fn follow(
     }
     let session = Session::of(&rest, id, record, rest.handle.revision());
     let own = KeyRange::Single(namespace.session_record(id));
-    let heartbeat =
-        Heartbeat::new(rest.draining.clone(), caller.expires_at()).while_readable(&rest.handle, &caller, own);
+    let heartbeat = Heartbeat::new(rest.draining.clone(), caller.expires_at());
+    let heartbeat = heartbeat.while_permitted(&rest.handle, &caller, own, |rights, record| {
+        rights.may(Right::Read, record).and_then(|()| rights.may_take_part(record.start()))
+    });
     let mut events = SessionEvents {
         heartbeat,
         rest,
@@ -155,7 +158,7 @@ struct SessionEvents {
     /// The claims in the state that was sent last, by the path of their lock or election.
     claims: BTreeMap<String, KnownClaim>,
     /// One future for each waiting claim, which ends when the claim no longer waits.
-    decisions: FuturesUnordered<BoxFuture<'static, Resource>>,
+    decisions: FuturesUnordered<BoxFuture<'static, Trigger>>,
     frames: VecDeque<Frame>,
     heartbeat: Heartbeat,
 }
@@ -172,6 +175,8 @@ struct KnownClaim {
 enum Trigger {
     Fact(Option<SessionFact>),
     Decided(Resource),
+    /// The member no longer follows a waiting claim, so the stream would miss its grant.
+    Unfollowed,
 }
 
 impl Source for SessionEvents {
@@ -186,7 +191,7 @@ impl Source for SessionEvents {
             let (feed, decisions) = (&mut self.feed, &mut self.decisions);
             let trigger = async {
                 tokio::select! {
-                    Some(resource) = decisions.next() => Trigger::Decided(resource),
+                    Some(trigger) = decisions.next() => trigger,
                     fact = feed.recv() => Trigger::Fact(fact),
                 }
             };
@@ -207,6 +212,7 @@ impl SessionEvents {
     async fn handle(&mut self, trigger: Trigger) {
         match trigger {
             Trigger::Decided(resource) => self.read_claims(|other| *other == resource).await,
+            Trigger::Unfollowed => self.stop(),
             Trigger::Fact(Some(SessionFact::Changed(change))) => self.handle_change(&change).await,
             Trigger::Fact(Some(SessionFact::Shortened { remaining })) => self.renew_once(remaining).await,
             Trigger::Fact(Some(SessionFact::TtlChanged { .. })) => self.set_interval(),
@@ -238,7 +244,7 @@ impl SessionEvents {
         match self.rest.handle.sessions().follow(self.id.lease()).await {
             Ok(feed) => {
                 self.feed = feed;
-                if self.rest.handle.leases().known_ttl(self.id.lease()).is_none() {
+                if self.has_ended() {
                     return self.end();
                 }
                 self.read_claims(|_| true).await;
@@ -268,15 +274,21 @@ impl SessionEvents {
         if let Some(Notice { kind: NoticeKind::RevokeRequested, resource, reason, .. }) = notice {
             self.frames.push_back(Frame::event("revoke-requested", &RevokeRequested { resource, reason }));
         }
-        // The end of a session has an event of its own.
-        if self.rest.handle.leases().known_ttl(self.id.lease()).is_some() {
-            self.read_claims(|resource| change.touches(&resource.prefix())).await;
-        }
+        self.read_claims(|resource| change.touches(&resource.prefix())).await;
+    }
+
+    /// Whether the session has ended, even if another client has opened one with its id.
+    fn has_ended(&self) -> bool {
+        !self.rest.handle.leases().exists_for(&self.caller, self.id.lease())
     }
 
     /// Reads new claims, and known claims on resources for which `is_touched` is true. Checks that the other claims still exist. Sends all
     /// differences.
     async fn read_claims(&mut self, is_touched: impl Fn(&Resource) -> bool) {
+        // The end of a session has an event of its own.
+        if self.has_ended() {
+            return;
+        }
         let mut before = std::mem::take(&mut self.claims);
         for resource in claimed_resources(self.rest.latest(&self.caller), &self.namespace, self.id).await {
             consume_budget().await;
@@ -312,11 +324,10 @@ impl SessionEvents {
         // The keys of a priority election change when a candidate becomes the leader, so it needs no future.
         let is_followed = claim.places.is_empty() || known.is_some_and(|known| known.token == claim.token);
         if !claim.is_held() && !is_followed {
-            let handle = self.rest.handle.clone();
+            let (handle, caller) = (self.rest.handle.clone(), self.caller.identity());
             self.decisions.push(Box::pin(async move {
-                // An error means that the member stops, and then the stream ends as well.
-                let _ = handle.locks().wait_until_decided(&claim).await;
-                resource
+                let decided = handle.locks().wait_until_decided(&caller, &claim).await;
+                decided.map_or(Trigger::Unfollowed, |()| Trigger::Decided(resource))
             }));
         }
     }

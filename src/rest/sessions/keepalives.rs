@@ -96,7 +96,7 @@ async fn keep_one_alive(
 ) -> Result<KeepaliveResult, Problem> {
     let renewed = async {
         match rest.handle.sessions().find_own(caller, id.lease(), &namespace.session_record(id)).await? {
-            Some(_) => Ok::<_, Error>(rest.handle.leases().keep_alive(id.lease()).await?),
+            Some(_) => rest.handle.leases().keep_alive_for(caller, id.lease()).await,
             None => Ok(None),
         }
     };

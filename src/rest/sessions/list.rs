@@ -85,7 +85,7 @@ async fn show_some(rest: &Rest, caller: &Identity, namespace: &Namespace, ids: &
             continue;
         }
         let record = rest.at(caller, revision).key(namespace.session_record(id)).await.map_err(Problem::of_read)?;
-        let record = record.filter(|kv| kv.lease == id.lease()).map(|kv| SessionRecord::read(&kv.value));
+        let record = record.filter(|kv| kv.lease == id.lease()).map(|kv| SessionRecord::of(&kv));
         let session = Session::of(rest, id, record.unwrap_or_default(), revision);
         items.push(Session { expires_in: life.flatten().map(remaining), ..session });
     }
@@ -120,5 +120,5 @@ impl Filter {
 pub(crate) fn session_of(rest: &Rest, prefix: &Bytes, kv: &KeyValue, revision: Revision) -> Option<Session> {
     let id = std::str::from_utf8(kv.key.strip_prefix(prefix.as_ref())?).ok()?;
     let id = SessionId::parse(id).ok().filter(|id| id.lease() == kv.lease)?;
-    Some(Session::of(rest, id, SessionRecord::read(&kv.value), revision))
+    Some(Session::of(rest, id, SessionRecord::of(kv), revision))
 }

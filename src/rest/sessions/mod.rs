@@ -165,7 +165,9 @@ pub(crate) async fn open(
     if !opened.is_new {
         let known = find_record(&rest, &caller, &namespace, id).await.map_err(Problem::of_read)?;
         let granted = ttl.max(rest.handle.config().lease_ttl_min());
-        if opened.ttl != granted || known.as_ref() != Some(&record) {
+        let is_owner = |owner: &str| caller.user.is_empty() || owner.is_empty() || caller.owns(owner);
+        let is_own = rest.handle.leases().info(lease).is_some_and(|info| is_owner(&info.owner));
+        if !is_own || opened.ttl != granted || known.as_ref() != Some(&record) {
             return Err(conflict(id));
         }
     }
@@ -174,7 +176,10 @@ pub(crate) async fn open(
 }
 
 fn conflict(id: SessionId) -> Problem {
-    Problem::new(Kind::SessionConflict, format!("session {id} exists with other settings"))
+    Problem::new(
+        Kind::SessionConflict,
+        format!("session {id} exists with other settings, or belongs to another client"),
+    )
 }
 
 /// Shows a session with its remaining lifetime and its claims.
@@ -227,7 +232,7 @@ pub(crate) async fn keep_alive(
     if let Some(ttl) = ttl.filter(|ttl| *ttl != info.ttl) {
         rest.handle.leases().change_ttl(caller.identity(), id.lease(), ttl).await.map_err(Problem::of_write)?;
     }
-    let renewed = rest.handle.leases().keep_alive(id.lease()).await.map_err(Problem::of_write)?;
+    let renewed = rest.handle.leases().keep_alive_for(&caller, id.lease()).await.map_err(Problem::of_write)?;
     let ttl = renewed.ok_or_else(|| not_found(id))?;
     Ok(reply(StatusCode::OK, rest.handle.revision(), [], &Lifetime::of_ttl(ttl)))
 }
@@ -248,7 +253,7 @@ pub(crate) async fn close(
     State(rest): State<Rest>,
     Call(caller, SessionPath { namespace, session: id }): Call<SessionPath>,
 ) -> Result<Response, Problem> {
-    let found = rest.handle.sessions().find_own(&caller, id.lease(), &namespace.session_record(id)).await;
+    let found = rest.handle.sessions().find_to_close(&caller, id.lease(), &namespace.session_record(id)).await;
     let found = found.map_err(Problem::of_read)?;
     if found.is_none() {
         let is_another = rest.handle.leases().known_ttl(id.lease()).is_some();
@@ -274,5 +279,5 @@ pub(crate) async fn find_record(
 ) -> Result<Option<SessionRecord>, Error> {
     let read = rest.handle.range(caller, RangeRequest::new(KeyRange::Single(namespace.session_record(id)))).await?;
     let record = read.kvs.first().filter(|kv| kv.lease == id.lease());
-    Ok(record.map(|kv| SessionRecord::read(&kv.value)))
+    Ok(record.map(SessionRecord::of))
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use model::LeaseId;
+use model::{KeyValue, LeaseId};
 use node::LeaseLife;
 use recipes::{LockDelay, SESSION_BOUND};
 use serde::{Deserialize, Serialize};
@@ -51,6 +51,16 @@ pub(crate) struct SessionRecord {
 }
 
 impl SessionRecord {
+    /// The record in a key. A rewritten one has only a name and labels.
+    pub(crate) fn of(kv: &KeyValue) -> Self {
+        let record = Self::read(&kv.value);
+        if recipes::has_own_settings(kv) {
+            record
+        } else {
+            Self { disconnect_grace_s: None, lock_delay: None, ..record }
+        }
+    }
+
     /// Parses a stored record. A foreign value is an empty record.
     pub(crate) fn read(value: &[u8]) -> Self {
         // An answer can repeat the name for each of thousands of claims.
@@ -109,6 +119,13 @@ mod tests {
             life,
             serde_json::json!({"ttl": "10s", "keepalive_interval": "3.333s", "client_deadline": "6.666s"})
         );
+    }
+
+    #[test]
+    fn a_rewritten_record_has_no_grace() {
+        let value = SessionRecord { disconnect_grace_s: Some(0), ..SessionRecord::default() }.write();
+        let of = |version| SessionRecord::of(&KeyValue { version, value: value.clone(), ..KeyValue::default() });
+        assert_eq!([1, 2].map(|version| of(version).disconnect_grace_s), [Some(0), None]);
     }
 
     #[test]

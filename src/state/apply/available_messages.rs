@@ -10,10 +10,10 @@ use bytes::Bytes;
 use model::{Event, EventKind, KeyRange, Revision};
 use recipes::Queue;
 
-use crate::Fault;
 use crate::apply::prefix_map::PrefixMap;
 use crate::layers::ReadView;
 use crate::read::scan::Merge;
+use crate::{DataSize, Fault};
 
 /// Maximum number of indexes in memory. Beyond it, those without messages are dropped, and if that is not enough, all.
 const INDEXES_MAX: usize = 4_096;
@@ -38,6 +38,8 @@ struct Index {
     created: BTreeMap<Bytes, Revision>,
     /// Available messages in order of arrival.
     available: Queue,
+    /// Amount of all messages and holds.
+    size: DataSize,
 }
 
 impl AvailableMessages {
@@ -45,9 +47,10 @@ impl AvailableMessages {
         Self { indexes: PrefixMap::new(), by_holds: PrefixMap::new() }
     }
 
-    /// The keys below `messages` without a key of the same name below `holds`, if there is an index of them.
-    pub(crate) fn get(&self, messages: &[u8], holds: &[u8]) -> Option<&Queue> {
-        self.indexes.get(messages).filter(|index| index.holds == holds).map(|index| &index.available)
+    /// The keys below `messages` without a key of the same name below `holds`, if there is an index of them. Also returns the
+    /// amount of data below both.
+    pub(crate) fn get(&self, messages: &[u8], holds: &[u8]) -> Option<(&Queue, DataSize)> {
+        self.indexes.get(messages).filter(|index| index.holds == holds).map(|index| (&index.available, index.size))
     }
 
     /// Builds that index from the state of `view`.
@@ -90,7 +93,7 @@ impl AvailableMessages {
         let indexes = &mut self.indexes;
         let removed = self.by_holds.visit(key, |holds, messages| {
             if let Some(index) = indexes.get_mut(messages) {
-                index.follow_hold(messages, &key[holds.len()..], event.kind);
+                index.follow_hold(messages, &key[holds.len()..], event);
             }
         });
         for (_, messages) in removed {
@@ -102,15 +105,27 @@ impl AvailableMessages {
 impl Index {
     fn read(view: &ReadView, messages: &Bytes, holds: &Bytes) -> Result<Self, Fault> {
         let keys = |prefix: &Bytes| Merge::open(view, &KeyRange::prefix(prefix.clone()), view.revision);
-        let held = keys(holds).map(|found| Ok(Bytes::copy_from_slice(&found?.into_key()[holds.len()..])));
-        let held = held.collect::<Result<BTreeSet<Bytes>, Fault>>()?;
-        let holds = Bytes::copy_from_slice(holds);
-        let mut index = Self { holds, held, created: BTreeMap::new(), available: Queue::default() };
+        let (mut size, mut held, mut created, mut available) =
+            (DataSize::default(), Vec::new(), Vec::new(), Queue::default());
+        for found in keys(holds) {
+            let hold = found?.into_kv()?;
+            size = size + DataSize::of(&hold);
+            held.push(Bytes::copy_from_slice(&hold.key[holds.len()..]));
+        }
+        // Both scans ascend, so no name needs a search.
+        let mut next_held = held.iter().map(|name| &name[..]).peekable();
         for found in keys(messages) {
             let message = found?.into_kv()?;
-            index.add(messages, &message.key[messages.len()..], message.create_revision);
+            let name = &message.key[messages.len()..];
+            size = size + DataSize::of(&message);
+            created.push((Bytes::copy_from_slice(name), message.create_revision));
+            while next_held.next_if(|held| *held < name).is_some() {}
+            if next_held.peek() != Some(&name) {
+                available.insert(message.create_revision, &message.key, 1);
+            }
         }
-        Ok(index)
+        let (held, created) = (held.into_iter().collect(), created.into_iter().collect());
+        Ok(Self { holds: Bytes::copy_from_slice(holds), held, created, available, size })
     }
 
     fn add(&mut self, messages: &[u8], name: &[u8], created: Revision) {
@@ -123,6 +138,7 @@ impl Index {
     fn follow_message(&mut self, messages: &[u8], event: &Event) {
         let key = &event.kv.key;
         let name = &key[messages.len()..];
+        self.size = self.size + DataSize::step(event);
         match event.kind {
             EventKind::Put => self.add(messages, name, event.kv.create_revision),
             EventKind::Delete => {
@@ -133,14 +149,15 @@ impl Index {
         }
     }
 
-    fn follow_hold(&mut self, messages: &[u8], name: &[u8], kind: EventKind) {
-        match kind {
+    fn follow_hold(&mut self, messages: &[u8], name: &[u8], event: &Event) {
+        self.size = self.size + DataSize::step(event);
+        match event.kind {
             EventKind::Put => _ = self.held.insert(Bytes::copy_from_slice(name)),
             EventKind::Delete => _ = self.held.remove(name),
         }
         if let Some(created) = self.created.get(name) {
             let key = [messages, name].concat();
-            match kind {
+            match event.kind {
                 EventKind::Put => self.available.remove(*created, &key),
                 EventKind::Delete => self.available.insert(*created, &key, 1),
             }

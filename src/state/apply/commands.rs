@@ -103,7 +103,7 @@ impl Machine {
                 let is_release = recipes::Command::is_release(&encoded);
                 let recipe = recipes::Command::decode(encoded).map_err(malformed)?;
                 work_if_long(recipe.may_take_long(), self.long_work, || {
-                    let (outcome, written) = self.recipe(group, identity, &recipe)?;
+                    let (outcome, written) = self.recipe(group, identity, &recipe, is_release)?;
                     if !is_release && !recipe.takes_message() {
                         self.shared.tenants.read().admit(&written.events)?;
                     }
@@ -117,12 +117,12 @@ impl Machine {
                 self.carry_out(group, (log_id, identity), *command)
             }
             Command::Compact { revision } => self.compact(group, revision).map_err(ReadError::from),
-            Command::LeaseGrant { id, ttl } => {
-                let granted = Granted { id, ttl, key: None, owner: identity.lease_owner().into() };
+            Command::LeaseGrant { id, ttl, is_chosen } => {
+                let granted = Granted { id, ttl, key: None, owner: identity.lease_owner().into(), is_chosen };
                 self.grant(group, granted).map_err(ReadError::from)
             }
             Command::LeaseTtl { id, ttl } => self.change_ttl(group, id, ttl).map_err(ReadError::from),
-            Command::LeaseRevoke { id } => self.end_lease(group, id, |batch, _, keys| expiry::delete(batch, keys)),
+            Command::LeaseRevoke { id } => self.end_lease(group, id, expiry::delete),
             Command::LeaseExpire { id, stay } => {
                 self.end_lease(group, id, |batch, queues, keys| expiry::expire(batch, queues, (id, stay), keys))
             }
@@ -161,7 +161,11 @@ impl Machine {
             right: Right::Write,
             has_space: true,
             permitted: LeaseId::NONE,
+            charged_lines: None,
         };
+        if !ledger.caller.rights.is_all() {
+            ledger.limit();
+        }
         if let Command::Recipe(encoded) = command
             && recipes::was_answered(&mut ledger, encoded)?
         {
@@ -203,7 +207,7 @@ impl Machine {
     ) -> Result<(Outcome, Written), ReadError> {
         let mut batch = WriteBatch::new(&group.view, &self.shared.leases).proposed_at(group.now_ms);
         let outcome = command(&mut batch, &mut self.queues)?;
-        expiry::end_without_key(&mut batch, rights)?;
+        expiry::end_without_key(&mut batch, &mut self.queues, rights)?;
         let written = batch.finish();
         let is_too_long = |event: &Event| event.is_create() && event.kv.key.len() > USER_KEY_BYTES_MAX;
         if !rights.is_all() && written.events.iter().any(is_too_long) {
@@ -230,6 +234,7 @@ impl Machine {
         group: &Group,
         identity: &Identity,
         recipe: &recipes::Command,
+        is_release: bool,
     ) -> Result<(Outcome, Written), ReadError> {
         let auth = Arc::clone(&self.auth);
         let of_timer = if identity.is_cluster() && auth.enabled { rights_of_timer(recipe) } else { None };
@@ -245,7 +250,12 @@ impl Machine {
                 right: required.right,
                 has_space: !is_space_used_up,
                 permitted: LeaseId::NONE,
+                charged_lines: None,
             };
+            // A client must be able to leave a line that is too long to join.
+            if !ledger.caller.rights.is_all() && !is_release {
+                ledger.limit();
+            }
             ledger.permit(required.owner)?;
             let outcome = recipes::apply(recipe, &mut ledger).map(Outcome::Recipe)?;
             if is_space_used_up && batch.takes_space() {
@@ -332,11 +342,11 @@ impl Machine {
     }
 
     fn grant(&mut self, group: &mut Group, granted: Granted) -> Result<Outcome, Rejection> {
-        let Granted { id, ttl, key, owner } = granted;
+        let Granted { id, ttl, key, owner, is_chosen } = granted;
         if ttl > LEASE_TTL_MAX {
             return Err(Rejection::LeaseTtlTooLarge);
         }
-        self.shared.leases.write().grant(id, ttl, key, &owner)?;
+        self.shared.leases.write().grant(id, ttl, key, &owner, is_chosen)?;
         group.leases.push(LeaseChange::Granted { id, ttl });
         Ok(Outcome::LeaseGranted { id, ttl })
     }

@@ -6,17 +6,16 @@
 //! decided when the end is applied, so a claim that was made just before counts. The successor of a priority election's
 //! leader is also chosen here, so no candidate has to notice the end.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use model::{KeyValue, LeaseId, PutRequest, Rejection, Rights};
-use recipes::sync::{self, Succession};
-use recipes::{ClaimRecord, LockDelay};
+use model::{KeyValue, LeaseId, PutRequest, Rejection, Rights, namespace_of};
+use recipes::{ClaimRecord, LockDelay, contender_key, sync};
 
 use crate::apply::queues::{LINE_WEIGHT_MAX, Queues};
 use crate::apply::write_batch::WriteBatch;
 use crate::read::lookup;
-use crate::read::range::{COST_MAX, Keys, cost};
+use crate::read::range::COST_MAX;
 use crate::{DataSize, Fault, ReadError};
 
 /// Maximum number of locks of a session that stay taken for its lock delay. Further ones are free at once.
@@ -34,15 +33,27 @@ const RECORD_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// Maximum number of keys on all leases that one command of a user other than root ends.
 const ENDED_KEYS_MAX: i64 = if cfg!(test) { 100 } else { 80_000 };
 
+/// Maximum [weight](DataSize::weight) of all lines that the end of a session examines.
+const EXAMINED_WEIGHT_MAX: i64 = LINE_WEIGHT_MAX / 2;
+
 /// [Weight](DataSize::weight) of the search for a line. The end of a session examines at most 2,000 lines.
-const SEARCH_WEIGHT: i64 = LINE_WEIGHT_MAX / 2000;
+const SEARCH_WEIGHT: i64 = EXAMINED_WEIGHT_MAX / 2000;
 
 /// Length in bytes of the prefix of a line that counts as one more search.
 const SEARCH_BYTES: usize = 256;
 
+/// Maximum [weight](DataSize::weight) of the candidates among which one command chooses the next leaders.
+const CANDIDATES_WEIGHT_MAX: i64 = LINE_WEIGHT_MAX / 5;
+
+/// [Weight](DataSize::weight) of the search for the candidates of an election.
+const ELECTION_WEIGHT: i64 = CANDIDATES_WEIGHT_MAX / 2000;
+
+/// The sessions of the next leaders, by the keys of the leaderships.
+type Succession = BTreeMap<Bytes, LeaseId>;
+
 /// Deletes the keys of a lease.
-pub(crate) fn delete(batch: &mut WriteBatch<'_>, keys: &BTreeSet<Bytes>) -> Result<(), ReadError> {
-    let succession = succession(batch, keys)?;
+pub(crate) fn delete(batch: &mut WriteBatch<'_>, queues: &mut Queues, keys: &BTreeSet<Bytes>) -> Result<(), ReadError> {
+    let succession = succession(batch, queues, keys)?;
     delete_all(batch, keys, &succession)
 }
 
@@ -58,7 +69,11 @@ fn delete_all<'k>(
 
 /// Ends the leases whose own key the command has deleted or moved, and deletes their other keys. `rights` are those of the
 /// command's client.
-pub(crate) fn end_without_key(batch: &mut WriteBatch<'_>, rights: &Rights) -> Result<(), ReadError> {
+pub(crate) fn end_without_key(
+    batch: &mut WriteBatch<'_>,
+    queues: &mut Queues,
+    rights: &Rights,
+) -> Result<(), ReadError> {
     let mut leases = batch.without_their_key();
     // The limit comes first, because it also bounds the check of the rights to these keys.
     if !rights.is_all() && leases.len() > 1 {
@@ -73,7 +88,7 @@ pub(crate) fn end_without_key(batch: &mut WriteBatch<'_>, rights: &Rights) -> Re
         return Err(Rejection::LeaseNotFound.into());
     }
     let attached: Vec<_> = leases.iter().filter_map(|lease| batch.leases().read().keys(*lease)).collect();
-    let succession = succession(batch, attached.iter().flat_map(|keys| keys.iter()))?;
+    let succession = succession(batch, queues, attached.iter().flat_map(|keys| keys.iter()))?;
     let mut size = DataSize::default();
     for (keys, lease) in attached.iter().zip(&leases) {
         let rest: Vec<&Bytes> = keys.iter().filter(|key| !batch.has_written(key)).collect();
@@ -91,27 +106,30 @@ pub(crate) fn end_without_key(batch: &mut WriteBatch<'_>, rights: &Rights) -> Re
     Ok(())
 }
 
-/// The next leaders of the elections whose leaderships are among these keys of ending leases. They are chosen among the
-/// first candidates if there are very many.
-fn succession<'k>(batch: &WriteBatch<'_>, keys: impl IntoIterator<Item = &'k Bytes>) -> Result<Succession, Fault> {
-    let mut succession = Succession::of(keys);
-    let elections = succession.prefixes();
-    // On some members, the ranges have other keys too. These do not count, so all members consider the same candidates.
-    let is_counted = |key: &Bytes| {
-        let election = elections.partition_point(|election| election <= key).checked_sub(1);
-        election.is_some_and(|at| key.starts_with(&elections[at]))
-    };
-    let mut spent = 0;
-    for range in lookup::ranges_of(batch.view(), &elections) {
-        for found in batch.scan(&range) {
-            let kv = found?.into_kv()?;
-            spent += if is_counted(&kv.key) { cost(&kv) } else { 0 };
-            if spent > COST_MAX {
-                return Ok(succession);
-            }
-            if !batch.is_ending(kv.lease) {
-                succession.consider(&kv);
-            }
+/// The next leaders of the elections whose leaderships are among these keys of ending leases. If there are very many
+/// candidates, the remaining elections get no leader here: their waiting candidates fill the vacancies.
+fn succession<'k>(
+    batch: &WriteBatch<'_>,
+    queues: &mut Queues,
+    keys: impl IntoIterator<Item = &'k Bytes>,
+) -> Result<Succession, Fault> {
+    let (mut succession, mut weight_left) = (Succession::new(), CANDIDATES_WEIGHT_MAX);
+    let elections = keys.into_iter().filter_map(|key| Some((key, sync::candidates_for(key)?)));
+    for (leadership, folder) in elections.filter(|(key, _)| !batch.has_written(key)) {
+        let line = match (weight_left > 0).then(|| queues.get(batch, &folder, weight_left)) {
+            Some(Ok(line)) => line,
+            Some(Err(ReadError::Rejected(_))) | None => break,
+            Some(Err(ReadError::Fault(fault))) => return Err(fault),
+        };
+        weight_left -= line.weight + ELECTION_WEIGHT.saturating_mul(1 + (folder.len() / SEARCH_BYTES) as i64);
+        // The line has the keys before the command.
+        let stays = |lease| {
+            let key = contender_key(&folder, lease);
+            let is_kept = || batch.get(&key).is_ok_and(|now| now.is_some_and(|now| now.lease == lease));
+            !batch.is_ending(lease) && (!batch.has_written(&key) || is_kept())
+        };
+        if let Some(next) = sync::successor(&line.queue, &folder, stays) {
+            succession.insert(leadership.clone(), next);
         }
     }
     Ok(succession)
@@ -119,7 +137,7 @@ fn succession<'k>(batch: &WriteBatch<'_>, keys: impl IntoIterator<Item = &'k Byt
 
 /// Deletes a key of an ending lease. A leadership passes to its successor instead, if there is one.
 fn end(batch: &mut WriteBatch<'_>, kv: KeyValue, succession: &Succession) -> Result<(), ReadError> {
-    match succession.next_leader(&kv.key) {
+    match succession.get(&kv.key).copied() {
         Some(lease) => {
             let value = sync::leadership(lease, batch.now_ms());
             batch.put(&PutRequest { key: kv.key, value, lease, ..PutRequest::default() })?;
@@ -136,21 +154,23 @@ pub(crate) fn expire(
     (lease, stay): (LeaseId, LeaseId),
     attached: &BTreeSet<Bytes>,
 ) -> Result<(), ReadError> {
-    let Some(delay) = lock_delay(batch, lease, attached)? else { return delete(batch, attached) };
+    let Some(delay) = lock_delay(batch, lease, attached)? else { return delete(batch, queues, attached) };
     let mut keys = Vec::with_capacity(attached.len());
     lookup::for_each(batch.view(), attached, |kv| {
         keys.push(kv);
         Ok(())
     })?;
     let staying = held(batch, queues, &delay, lease, &keys)?;
-    let succession = succession(batch, attached)?;
+    let succession = succession(batch, queues, attached)?;
     if staying.is_empty() {
         return keys.into_iter().try_for_each(|kv| end(batch, kv, &succession));
     }
     if batch.lease_ttl(stay).is_some() {
         return Err(Rejection::LeaseExists.into());
     }
-    batch.grant_lease(stay, delay.seconds.into(), None, "");
+    // The owner of the session may free its locks early.
+    let owner = batch.leases().read().info(lease).map(|expired| expired.owner).unwrap_or_default();
+    batch.grant_lease(stay, delay.seconds.into(), None, &owner);
     for kv in keys {
         if staying.contains(&kv.key) {
             let value = recipes::ended(&kv.value);
@@ -165,7 +185,8 @@ pub(crate) fn expire(
 fn lock_delay(batch: &WriteBatch<'_>, lease: LeaseId, keys: &BTreeSet<Bytes>) -> Result<Option<LockDelay>, Fault> {
     let records = keys.iter().filter(|key| recipes::is_session_record(key, lease));
     for key in records.take(SESSION_RECORDS_MAX) {
-        if let Some(delay) = batch.get(key)?.and_then(|record| LockDelay::read(key, &record.value)) {
+        let record = batch.get(key)?.filter(recipes::has_own_settings);
+        if let Some(delay) = record.and_then(|record| LockDelay::read(key, &record.value)) {
             return Ok(Some(delay));
         }
     }
@@ -188,7 +209,7 @@ fn held(
         key_bytes += key.len();
         key_bytes <= DELAYED_KEY_BYTES_MAX
     });
-    let mut weight_left = LINE_WEIGHT_MAX;
+    let mut weight_left = EXAMINED_WEIGHT_MAX;
     for (key, line) in claims.take(DELAYED_LOCKS_MAX) {
         let (is_held, weight) = match (weight_left > 0).then(|| queues.get(batch, &line, weight_left)) {
             Some(Ok(line)) => (line.queue.head().is_some_and(|head| head.key == key), line.weight),
@@ -204,7 +225,10 @@ fn held(
         return Ok(held);
     }
     let mut bytes = 0;
-    let records = keys.iter().filter(|kv| kv.value.starts_with(b"{")).take_while(|kv| {
+    // Clients of other namespaces can have written the records there.
+    let namespace = namespace_of(delay.locks.as_bytes()).map(|(namespace, _)| namespace);
+    let is_near = |kv: &KeyValue| namespace_of(&kv.key).map(|(namespace, _)| namespace) == namespace;
+    let records = keys.iter().filter(|kv| kv.value.starts_with(b"{") && is_near(kv)).take_while(|kv| {
         bytes += kv.value.len();
         bytes <= RECORD_BYTES_MAX
     });

@@ -17,7 +17,7 @@ use crate::apply::queue_heads::QueueHeads;
 use crate::apply::write_batch::WriteBatch;
 use crate::layers::ReadView;
 use crate::read::range::COST_MAX;
-use crate::{DataSize, Fault, ReadError};
+use crate::{DataSize, ReadError};
 
 /// Maximum number of queues in memory. Beyond it, those without contenders are dropped, and if that is not enough, all.
 const QUEUES_MAX: usize = 16_384;
@@ -25,6 +25,10 @@ const QUEUES_MAX: usize = 16_384;
 /// Maximum [weight](DataSize::weight) of the keys of a queue. Clients can write any keys under a prefix, and all writes wait while
 /// they are read.
 pub(crate) const LINE_WEIGHT_MAX: i64 = COST_MAX as i64;
+
+/// Maximum amount of messages and holds in a work queue from which consumers take. A queue for dead letters can have more messages than
+/// clients send. The first consumer waits until the members have read all of them, and so do all writes.
+const FOLLOWED_MAX: DataSize = DataSize { keys: if cfg!(test) { 500 } else { 250_000 }, kib: 256 * 1024 };
 
 /// A queue, and the [weight](DataSize::weight) of its keys.
 #[derive(Debug, Default)]
@@ -67,21 +71,28 @@ impl Queues {
         self.by_prefix.get(prefix).filter(|line| line.weight <= weight_max).ok_or(Rejection::RequestTooLarge.into())
     }
 
-    /// The available messages of a work queue in the state of `view`.
+    /// The available messages of a work queue in the state of `view`. Refuses a queue beyond [`FOLLOWED_MAX`], whether or not it is in memory.
     pub(crate) fn available_messages(
         &mut self,
         view: &ReadView,
         messages: &Bytes,
         holds: &Bytes,
-    ) -> Result<&Queue, Fault> {
+    ) -> Result<&Queue, ReadError> {
+        let fits = |size: DataSize| size.keys <= FOLLOWED_MAX.keys && size.kib <= FOLLOWED_MAX.kib;
         if self.messages.get(messages, holds).is_none() {
-            let keys = [messages, holds].map(|prefix| scan_weight(view, &KeyRange::prefix(prefix.clone())));
+            let ranges = [messages, holds].map(|prefix| KeyRange::prefix(prefix.clone()));
+            // The whole blocks are a part of the ranges, so the index would be too large too.
+            if !fits(ranges.iter().map(|range| view.shared.key_counts.read().size_within(range)).sum()) {
+                return Err(Rejection::RequestTooLarge.into());
+            }
+            let keys = ranges.map(|range| scan_weight(view, &range));
             let mut built = Ok(());
             let build = &mut || built = self.messages.build(view, messages, holds);
             work_on(keys.iter().sum(), self.long_work, build);
             built?;
         }
-        Ok(self.messages.get(messages, holds).expect("it was built"))
+        let (available, size) = self.messages.get(messages, holds).expect("it was built");
+        if fits(size) { Ok(available) } else { Err(Rejection::RequestTooLarge.into()) }
     }
 
     /// Updates the queues by an event of a command that was proposed at `now_ms`.

@@ -9,6 +9,8 @@
 //! Recipes interpret keys that any client may have written. An operation that no client could request is therefore
 //! refused, and is not a fault: a fault would stop every member, at each replay.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 use model::{Identity, KeyRange, KeyValue, LeaseId, PutRequest, Rejection, Revision, Right, Rights};
 use recipes::{Ledger, Owner, Queue};
@@ -17,7 +19,11 @@ use crate::apply::queues::{LINE_WEIGHT_MAX, Queues};
 use crate::apply::write_batch::WriteBatch;
 use crate::facts::auth::Auth;
 use crate::facts::permission::Caller;
+use crate::read::range::COST_MAX;
 use crate::{DataSize, ReadError};
+
+/// Maximum cost of all that a limited command reads: its keys, its ranges, its lines, and the keys that it replaces.
+const LIMITED_COST_MAX: usize = COST_MAX / 2;
 
 /// The ledger of one command.
 pub(crate) struct BatchLedger<'a, 'd> {
@@ -31,9 +37,17 @@ pub(crate) struct BatchLedger<'a, 'd> {
     pub(crate) has_space: bool,
     /// The last lease that a put has checked. The result does not change during a command.
     pub(crate) permitted: LeaseId,
+    /// The prefixes of the lines that were charged, if the command is [limited](Self::limit).
+    pub(crate) charged_lines: Option<BTreeSet<Bytes>>,
 }
 
 impl BatchLedger<'_, '_> {
+    /// Applies the budget for users other than root. It also covers what the recipe does [as the member](Ledger::as_member).
+    pub(crate) fn limit(&mut self) {
+        self.batch.limit_cost(LIMITED_COST_MAX);
+        self.charged_lines = Some(BTreeSet::new());
+    }
+
     fn may_write(&self, key: &[u8]) -> Result<(), Rejection> {
         let rights = self.caller.rights;
         rights.may_with_key(Right::Write, key).or_else(|_| rights.may_with_key(self.right, key))
@@ -64,25 +78,41 @@ impl Ledger for BatchLedger<'_, '_> {
 
     fn contenders(&mut self, prefix: &Bytes) -> Result<&Queue, ReadError> {
         self.caller.rights.may(Right::Read, &KeyRange::prefix(prefix.clone()))?;
-        Ok(&self.queues.get(self.batch, prefix, LINE_WEIGHT_MAX)?.queue)
+        // A line costs the same whether or not this member has it in memory.
+        let is_charged = self.charged_lines.as_mut().is_some_and(|charged| charged.insert(prefix.clone()));
+        let weight_max = if is_charged { self.batch.cost_left() as i64 } else { LINE_WEIGHT_MAX };
+        let line = self.queues.get(self.batch, prefix, weight_max)?;
+        if is_charged {
+            self.batch.charge(usize::try_from(line.weight).unwrap_or(0));
+        }
+        Ok(&line.queue)
     }
 
     fn available_messages(&mut self, messages: &Bytes, holds: &Bytes) -> Result<&Queue, ReadError> {
         for prefix in [messages, holds] {
             self.caller.rights.may(Right::Read, &KeyRange::prefix(prefix.clone()))?;
         }
-        Ok(self.queues.available_messages(self.batch.view(), messages, holds)?)
+        self.queues.available_messages(self.batch.view(), messages, holds)
     }
 
-    /// Only the subject of an access token needs this check. For a user, each write checks the lease.
+    /// Refuses a foreign session to every client. A user whose rights are only to read and to write needs no other
+    /// checks: each write checks the lease.
     fn permit(&mut self, owner: Owner<'_>) -> Result<(), ReadError> {
-        if self.caller.identity.grant.is_none() || self.caller.rights.is_all() {
+        if let Owner::Participant(lease) = owner
+            && self.is_foreign(lease)
+        {
+            return Ok(self.caller.may_use_lease(self.batch.leases(), lease)?);
+        }
+        let Caller { identity, rights } = self.caller;
+        if rights.is_all() || (identity.grant.is_none() && !rights.has_granted(Right::TakePart)) {
             return Ok(());
         }
         let first;
         let key = match owner {
             Owner::Any => return Ok(()),
-            Owner::Session(lease) => return Ok(self.caller.may_write_lease(self.batch.leases(), lease)?),
+            Owner::Session(lease) | Owner::Participant(lease) => {
+                return Ok(self.caller.may_write_lease(self.batch.leases(), lease)?);
+            }
             Owner::OfKey(key) => key,
             Owner::FirstInLine(prefix) => {
                 let Some(contender) = self.contenders(prefix)?.head() else { return Ok(()) };
@@ -119,8 +149,7 @@ impl Ledger for BatchLedger<'_, '_> {
     fn put(&mut self, key: Bytes, value: Bytes, lease: LeaseId) -> Result<(), ReadError> {
         self.may_write(&key)?;
         self.check_write_cost()?;
-        // For the subject of an access token, the owner of the command was checked instead. A notified session has the
-        // key on its own lease.
+        // For the subject of an access token, the owner of the command was checked instead.
         if self.caller.identity.grant.is_none() && lease.is_some() && lease != self.permitted {
             self.caller.may_write_lease(self.batch.leases(), lease)?;
             self.permitted = lease;
@@ -147,6 +176,14 @@ impl Ledger for BatchLedger<'_, '_> {
 
     fn grant_lease(&mut self, id: LeaseId, ttl: i64, key: Option<&Bytes>) {
         self.batch.grant_lease(id, ttl, key, &self.caller.identity.lease_owner());
+    }
+
+    fn mark_as_chosen(&mut self, id: LeaseId) {
+        self.batch.mark_as_chosen(id);
+    }
+
+    fn is_foreign(&self, id: LeaseId) -> bool {
+        self.batch.leases().read().is_foreign(id, self.caller.identity)
     }
 
     fn ends_with(&self, id: LeaseId, key: &Bytes) -> bool {

@@ -28,8 +28,12 @@ const SINGLES_COST_MAX: usize = 2 * COST_MAX;
 /// can write them again. Members estimate the size of a write before they propose it. This limit stops writes that the estimate misses.
 const LIMITED_COST_MAX: usize = COST_MAX - COST_MAX / 5;
 
-/// Cost of each range in addition to that of its keys: a count reads the keys at the edges of its range.
+/// Cost of each range in addition to that of its keys: it searches each table of the store.
 const RANGE_COST: usize = COST_MAX / 500;
+
+/// Cost of a count in a write of a user other than root: that of two full blocks, at the edges of its range. Members have different blocks, so
+/// the real cost must not decide.
+const COUNT_COST: usize = COST_MAX / 100;
 
 /// Resources that a transaction has used so far.
 ///
@@ -86,6 +90,9 @@ impl TxnCost {
         // Counting the keys of an older revision can take as long as reading them.
         let counted = if range.revision > Revision::ZERO { response.count } else { 0 };
         self.cost += cost.max(usize::try_from(counted).unwrap_or(usize::MAX));
+        if self.is_limited && range.range.is_wide() && (range.count_only || response.more) {
+            self.cost += COUNT_COST;
+        }
         Ok(response)
     }
 }

@@ -47,6 +47,8 @@ pub(crate) struct WriteBatch<'a> {
     records_scans: bool,
     /// [Cost](cost) of what the command has read one by one, or deleted.
     cost: Cell<usize>,
+    /// The cost from which a recipe is refused.
+    cost_max: usize,
     granted: Vec<Granted>,
     ended: Vec<LeaseId>,
     /// The same leases, for searches.
@@ -62,6 +64,8 @@ pub(crate) struct Granted {
     pub(crate) key: Option<Bytes>,
     /// See [`LeaseInfo::owner`](crate::LeaseInfo::owner).
     pub(crate) owner: Box<str>,
+    /// See [`LeaseInfo::is_chosen`](crate::LeaseInfo::is_chosen).
+    pub(crate) is_chosen: bool,
 }
 
 /// The result of a command.
@@ -86,6 +90,7 @@ impl<'a> WriteBatch<'a> {
             parts: RefCell::default(),
             records_scans: false,
             cost: Cell::new(0),
+            cost_max: COST_MAX,
             granted: Vec::new(),
             ended: Vec::new(),
             ending: BTreeSet::new(),
@@ -171,8 +176,8 @@ impl<'a> WriteBatch<'a> {
     fn written_in(&self, range: &KeyRange) -> impl Iterator<Item = &Event> {
         let in_runs = self.runs.iter().flat_map(move |run| {
             let events = &self.events[run.clone()];
-            let before = events.partition_point(|event| event.kv.key < *range.start());
-            events[before..].iter().take_while(move |event| range.contains(&event.kv.key))
+            let events = &events[events.partition_point(|event| event.kv.key < *range.start())..];
+            &events[..events.partition_point(|event| range.contains(&event.kv.key))]
         });
         let singles = self.singles.iter().map(move |at| &self.events[*at]);
         singles.filter(move |event| range.contains(&event.kv.key)).chain(in_runs)
@@ -207,7 +212,7 @@ impl<'a> WriteBatch<'a> {
         Ok(found)
     }
 
-    fn charge(&self, cost: usize) {
+    pub(crate) fn charge(&self, cost: usize) {
         self.cost.set(self.cost.get() + cost);
     }
 
@@ -216,9 +221,19 @@ impl<'a> WriteBatch<'a> {
         self.cost.replace(0)
     }
 
+    /// Lowers the [cost] from which a recipe is refused.
+    pub(crate) const fn limit_cost(&mut self, cost_max: usize) {
+        self.cost_max = cost_max;
+    }
+
+    /// The [cost] that a recipe may still have.
+    pub(crate) const fn cost_left(&self) -> usize {
+        self.cost_max.saturating_sub(self.cost.get())
+    }
+
     /// Refuses to go on after a recipe has read too much.
     pub(crate) fn check_cost(&self) -> Result<(), Rejection> {
-        if self.cost.get() > COST_MAX { Err(Rejection::RequestTooLarge) } else { Ok(()) }
+        if self.cost.get() > self.cost_max { Err(Rejection::RequestTooLarge) } else { Ok(()) }
     }
 
     pub(crate) fn lease_ttl(&self, id: LeaseId) -> Option<i64> {
@@ -230,7 +245,14 @@ impl<'a> WriteBatch<'a> {
     pub(crate) fn grant_lease(&mut self, id: LeaseId, ttl: i64, key: Option<&Bytes>, owner: &str) {
         // A copy, because the lease outlives the log entry.
         let key = key.map(|key| Bytes::copy_from_slice(key));
-        self.granted.push(Granted { id, ttl, key, owner: owner.into() });
+        self.granted.push(Granted { id, ttl, key, owner: owner.into(), is_chosen: false });
+    }
+
+    /// Records that a client chose the id of a lease, if the command grants the lease.
+    pub(crate) fn mark_as_chosen(&mut self, id: LeaseId) {
+        if let Some(granted) = self.granted.iter_mut().find(|granted| granted.id == id) {
+            granted.is_chosen = true;
+        }
     }
 
     /// Records that a lease ends with the command.

@@ -9,7 +9,8 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use model::{Access, Identity, KeyRange, Permission, ROOT, Rejection, Right, RightSet, Rights};
+use model::{Access, Identity, KeyRange, Permission, ROOT, Rejection, Right, RightSet, Rights, namespace_of};
+use recipes::SESSION_RECORDS;
 
 use crate::Fault;
 use crate::facts::{Facts, auth_record};
@@ -196,8 +197,25 @@ impl Auth {
             Access::Write => (WRITE, range),
             Access::ReadWrite => (READ.and(WRITE), range),
         });
-        Rights::new(roles.contains(ROOT), &granted.collect::<Vec<_>>())
+        let mut granted: Vec<_> = granted.collect();
+        let writable = granted.iter().filter(|(rights, _)| rights.has(Right::Write));
+        let to_report: Vec<_> = writable.filter_map(|(_, range)| rights_to_report(range.start())).flatten().collect();
+        granted.extend(to_report);
+        Rights::new(roles.contains(ROOT), &granted)
     }
+}
+
+/// The further rights of a user who may write a key in the folder `clients/` of a configuration: to report there, with sessions
+/// of its own. The right to write sessions and reports directly would let it change those of other clients.
+fn rights_to_report(key: &Bytes) -> Option<[(RightSet, KeyRange); 2]> {
+    let (namespace, rest) = namespace_of(key)?;
+    let parts: Vec<&[u8]> = rest.splitn(5, |byte| *byte == b'/').collect();
+    let [b"config", app, env, b"clients", _] = parts[..] else { return None };
+    let below = |right, parts: &[&[u8]]| (RightSet::of(&[right]), KeyRange::prefix(parts.concat().into()));
+    Some([
+        below(Right::Acknowledge, &[b"/", namespace, b"/config/", app, b"/", env, b"/"]),
+        below(Right::TakePart, &[b"/", namespace, SESSION_RECORDS.as_bytes()]),
+    ])
 }
 
 impl User {

@@ -4,24 +4,20 @@
 //! The machine writes under a short lock, only for commands that affect a lease, and records each change for the next
 //! flush. Keys are copied, because they outlive their log entries.
 
-use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
-use model::{Event, Identity, LeaseId, Rejection, Right, Rights, namespace_of};
-use recipes::names::NOTICES;
-use recipes::sync::election_led;
+use model::{Event, Identity, LeaseId, Rejection, Right, Rights};
+use recipes::names::notified_session;
+use recipes::sync::candidacy_of_leader;
 use recipes::{InUse, ResourceCounts, is_session_record};
 
 use crate::format::{self, LeaseRecord};
 use crate::{DataSize, Fault};
 
-/// Maximum number of keys that other clients' recipes attach to a session: notices and leaderships.
-const GIVEN_KEYS_MAX: usize = 1000;
-
-/// Maximum number of such keys that the checks of all leases of one transaction pass.
-const PASSED_KEYS_MAX: usize = if cfg!(test) { 20 } else { 10_000 };
+/// Maximum number of exempt keys that the check of a lease passes.
+const EXEMPT_KEYS_MAX: usize = 1000;
 
 /// The rights by which a client attaches keys to its own lease.
 const OWN_KEYS: [Right; 3] = [Right::Write, Right::TakePart, Right::Acknowledge];
@@ -41,6 +37,8 @@ pub struct LeaseInfo {
     /// The [name](Identity::lease_owner) of the user or subject that owns it. Empty if the cluster granted it to itself, or if
     /// authentication was disabled.
     pub owner: String,
+    /// Whether a client chose its id. Ids that members choose are random, and never come back.
+    pub is_chosen: bool,
 }
 
 #[derive(Debug, Default)]
@@ -54,47 +52,47 @@ struct Lease {
     /// See [`LeaseInfo::key`].
     key: Option<Bytes>,
     owner: Box<str>,
+    is_chosen: bool,
 }
 
 impl Lease {
     fn record(&self) -> Bytes {
         let key = self.key.as_deref().unwrap_or_default();
-        LeaseRecord { ttl: self.ttl, remaining: self.remaining, key, owner: &self.owner }.encode()
+        LeaseRecord { ttl: self.ttl, remaining: self.remaining, key, owner: &self.owner, is_chosen: self.is_chosen }
+            .encode()
     }
 
     /// A lease without keys belongs to its owner alone. One with keys belongs to every client that may write all of
     /// them, as in etcd. The owner needs less: a right to each key that it has attached itself, directly or by a recipe.
     /// Until it has attached one, nothing shows the tenant of the lease. So a token must have the rights of the granting one.
-    /// `passed` counts the keys of other clients' recipes that the check passes.
-    fn permit(&self, identity: &Identity, rights: &Rights, passed: &Cell<usize>) -> Result<(), Rejection> {
-        if identity.owns(&self.owner) {
-            let passes = |key: &Bytes| {
-                let is_given = is_given(key);
-                passed.set(passed.get() + usize::from(is_given));
-                is_given
-            };
-            let has_own_keys = || !self.keys.iter().take(GIVEN_KEYS_MAX).all(passes);
-            let is_own = (*identity.lease_owner() == *self.owner || has_own_keys()) && self.is_within(rights, passes);
-            return if is_own { Ok(()) } else { Err(Rejection::PermissionDenied) };
-        }
-        if self.keys.is_empty() && !self.owner.is_empty() {
-            return Err(Rejection::PermissionDenied);
-        }
-        rights.may_with_all(Right::Write, &self.keys)
+    fn permit(&self, id: LeaseId, identity: &Identity, rights: &Rights) -> Result<(), Rejection> {
+        let is_given = |key: &Bytes| self.is_given(id, key);
+        let is_permitted = if rights.is_all() {
+            true
+        } else if identity.owns(&self.owner) {
+            let is_of_tenant = !self.keys.is_empty() || *identity.lease_owner() == *self.owner;
+            is_of_tenant && self.is_within(rights, &OWN_KEYS, is_given)
+        } else {
+            // Any client that can attach a key may have granted a lease without an owner.
+            let may_have_granted = || self.owner.is_empty() && OWN_KEYS.iter().any(|right| rights.has_granted(*right));
+            (!self.keys.is_empty() || may_have_granted()) && self.is_within(rights, &[Right::Write], is_given)
+        };
+        if is_permitted { Ok(()) } else { Err(Rejection::PermissionDenied) }
     }
 
-    /// Whether a client could have attached all keys, apart from exempt ones.
-    fn is_within(&self, rights: &Rights, is_exempt: impl Fn(&Bytes) -> bool) -> bool {
-        let mut beyond = rights.beyond(&OWN_KEYS, &self.keys);
-        beyond.by_ref().take(GIVEN_KEYS_MAX).all(is_exempt) && beyond.next().is_none()
+    /// Whether a client has one of the `needed` rights to each key, apart from exempt ones.
+    fn is_within(&self, rights: &Rights, needed: &[Right], is_exempt: impl Fn(&Bytes) -> bool) -> bool {
+        let mut beyond = rights.beyond(needed, &self.keys);
+        beyond.by_ref().take(EXEMPT_KEYS_MAX).all(is_exempt) && beyond.next().is_none()
     }
-}
 
-/// Whether recipes of other clients attach this key to a session: a notice, or a leadership.
-fn is_given(key: &Bytes) -> bool {
-    let Some((_, rest)) = namespace_of(key) else { return false };
-    let is_leadership = || election_led(key).is_some() && rest.split(|byte| *byte == b'/').count() == 3;
-    rest.starts_with(NOTICES.as_bytes()) || is_leadership()
+    /// Whether the recipe of another client attaches this key because of another key of the lease: a notice because of the
+    /// session's record, or a leadership because of the candidacy. The rights to that other key decide for both. So a check
+    /// passes at most two such keys for each granted range.
+    fn is_given(&self, id: LeaseId, key: &Bytes) -> bool {
+        let cause = notified_session(key, id).or_else(|| candidacy_of_leader(key, id));
+        cause.is_some_and(|cause| self.keys.contains(&cause))
+    }
 }
 
 /// All leases.
@@ -147,9 +145,9 @@ impl LeaseTable {
     /// its keys.
     pub(crate) fn load(&mut self, key: &[u8], record: &[u8]) -> Result<(), Fault> {
         if format::is_lease(key) {
-            let (id, LeaseRecord { ttl, remaining, key, owner }) = format::decode_lease(key, record)?;
+            let (id, LeaseRecord { ttl, remaining, key, owner, is_chosen }) = format::decode_lease(key, record)?;
             let key = (!key.is_empty()).then(|| Bytes::copy_from_slice(key));
-            self.leases.insert(id, Lease { ttl, remaining, key, owner: owner.into(), ..Lease::default() });
+            self.leases.insert(id, Lease { ttl, remaining, key, owner: owner.into(), is_chosen, ..Lease::default() });
         } else if format::is_attachment(key) {
             let (id, key, size) = format::decode_attachment(key, record)?;
             self.tally.add(&key);
@@ -181,7 +179,7 @@ impl LeaseTable {
     pub(crate) fn info(&self, id: LeaseId) -> Option<LeaseInfo> {
         let lease = self.leases.get(&id)?;
         let (key, owner) = (lease.key.clone(), lease.owner.clone().into());
-        Some(LeaseInfo { ttl: lease.ttl, remaining: lease.remaining, key, owner })
+        Some(LeaseInfo { ttl: lease.ttl, remaining: lease.remaining, key, owner, is_chosen: lease.is_chosen })
     }
 
     /// Amount of data of the keys of a lease.
@@ -220,43 +218,46 @@ impl LeaseTable {
         self.leases.get(&id).is_some_and(|lease| lease.key.as_deref() == Some(key))
     }
 
-    /// Checks that a client may attach keys to a lease, renew it and end it. A missing lease is not refused here.
+    /// Checks that a client has the rights to attach keys to a lease, renew it and end it. A missing lease is not refused here.
     pub(crate) fn permit(&self, id: LeaseId, identity: &Identity, rights: &Rights) -> Result<(), Rejection> {
-        self.leases.get(&id).map_or(Ok(()), |lease| lease.permit(identity, rights, &Cell::new(0)))
+        self.leases.get(&id).map_or(Ok(()), |lease| lease.permit(id, identity, rights))
     }
 
-    /// The same for several leases. It refuses them if their checks take too long.
-    pub(crate) fn permit_all(
-        &self,
-        ids: &BTreeSet<LeaseId>,
-        identity: &Identity,
-        rights: &Rights,
-    ) -> Result<(), Rejection> {
-        let passed = Cell::new(0);
-        for lease in ids.iter().filter_map(|id| self.leases.get(id)) {
-            lease.permit(identity, rights, &passed)?;
-            if passed.get() > PASSED_KEYS_MAX {
-                return Err(Rejection::RequestTooLarge);
-            }
-        }
-        Ok(())
+    /// As [`Self::permit`], for a client that uses the lease as its own. A foreign lease does not exist for that.
+    pub(crate) fn permit_use(&self, id: LeaseId, identity: &Identity, rights: &Rights) -> Result<(), Rejection> {
+        self.permit(id, identity, rights)?;
+        if self.is_foreign(id, identity) { Err(Rejection::LeaseNotFound) } else { Ok(()) }
+    }
+
+    /// See [`Reader::is_foreign`](crate::Reader::is_foreign).
+    pub(crate) fn is_foreign(&self, id: LeaseId, identity: &Identity) -> bool {
+        let is_of_another = |lease: &Lease| lease.is_chosen && !lease.owner.is_empty() && !identity.owns(&lease.owner);
+        !identity.user.is_empty() && self.leases.get(&id).is_some_and(is_of_another)
     }
 
     /// Whether a client ends a lease when it deletes the lease's own key. It does not if the lease has keys of others too.
     pub(crate) fn ends_for(&self, id: LeaseId, rights: &Rights) -> bool {
-        let is_exempt = |key: &Bytes| is_given(key) || is_session_record(key, id);
-        self.leases.get(&id).is_some_and(|lease| lease.is_within(rights, is_exempt))
+        self.leases.get(&id).is_some_and(|lease| {
+            lease.is_within(rights, &OWN_KEYS, |key| lease.is_given(id, key) || is_session_record(key, id))
+        })
     }
 
-    /// Adds a new lease. For `key` and `owner` see [`LeaseInfo`].
-    pub(crate) fn grant(&mut self, id: LeaseId, ttl: i64, key: Option<Bytes>, owner: &str) -> Result<(), Rejection> {
+    /// Adds a new lease. For `key`, `owner` and `is_chosen` see [`LeaseInfo`].
+    pub(crate) fn grant(
+        &mut self,
+        id: LeaseId,
+        ttl: i64,
+        key: Option<Bytes>,
+        owner: &str,
+        is_chosen: bool,
+    ) -> Result<(), Rejection> {
         if !id.is_some() {
             return Err(Rejection::LeaseNotFound);
         }
         if self.contains(id) {
             return Err(Rejection::LeaseExists);
         }
-        let lease = Lease { ttl, key, owner: owner.into(), ..Lease::default() };
+        let lease = Lease { ttl, key, owner: owner.into(), is_chosen, ..Lease::default() };
         self.note(format::lease_key(id), Some(lease.record()));
         self.leases.insert(id, lease);
         Ok(())

@@ -33,7 +33,8 @@ pub(crate) fn permit(
         Command::LeaseGrant { id, .. } if is_taken(*id, identity) => Err(Rejection::LeaseExists),
         // Without a user the lease would have no owner.
         Command::LeaseGrant { .. } => auth.permit_user(identity),
-        Command::LeaseTtl { id, .. } | Command::LeaseRevoke { id } => caller()?.may_write_lease(leases, *id),
+        Command::LeaseTtl { id, .. } => caller()?.may_use_lease(leases, *id),
+        Command::LeaseRevoke { id } => caller()?.may_write_lease(leases, *id),
         // The guards have a check of their own.
         Command::Guarded { command, .. } => permit(auth, leases, identity, command),
         Command::Recipe(_) => Ok(()),
@@ -57,7 +58,7 @@ fn is_taken(lease: LeaseId, identity: &Identity) -> bool {
 impl Caller<'_> {
     fn may_put(self, leases: &RwLock<LeaseTable>, put: &PutRequest) -> Result<(), Rejection> {
         self.may_put_key(put)?;
-        self.may_write_lease(leases, put.lease)
+        self.may_use_lease(leases, put.lease)
     }
 
     fn may_put_key(self, put: &PutRequest) -> Result<(), Rejection> {
@@ -65,18 +66,23 @@ impl Caller<'_> {
         if put.prev_kv { self.rights.may_with_key(Right::Read, &put.key) } else { Ok(()) }
     }
 
-    /// Checks the right to attach a key to a lease, or to end it.
+    /// Checks that the caller may use a lease as its own: attach its keys to it, or change its TTL.
+    pub(crate) fn may_use_lease(self, leases: &RwLock<LeaseTable>, id: LeaseId) -> Result<(), Rejection> {
+        if self.depends_on_lease(id)? { leases.read().permit_use(id, self.identity, self.rights) } else { Ok(()) }
+    }
+
+    /// Checks the right to attach a key to a lease on behalf of its owner, or to end it.
     pub(crate) fn may_write_lease(self, leases: &RwLock<LeaseTable>, id: LeaseId) -> Result<(), Rejection> {
         if self.depends_on_lease(id)? { leases.read().permit(id, self.identity, self.rights) } else { Ok(()) }
     }
 
-    /// Whether that right depends on the owner and the keys of the lease. No client has it for a lease of the cluster,
-    /// not even root.
+    /// Whether these checks depend on the owner and the keys of the lease. No client passes them for a lease of the
+    /// cluster, not even root.
     fn depends_on_lease(self, id: LeaseId) -> Result<bool, Rejection> {
         if is_taken(id, self.identity) {
             return Err(Rejection::PermissionDenied);
         }
-        Ok(!self.rights.is_all() && id.is_some())
+        Ok(id.is_some() && !(self.rights.is_all() && self.identity.user.is_empty()))
     }
 
     fn may_delete(self, delete: &DeleteRequest) -> Result<(), Rejection> {
@@ -88,7 +94,7 @@ impl Caller<'_> {
     fn may_txn(self, leases: &RwLock<LeaseTable>, txn: &TxnRequest) -> Result<(), Rejection> {
         let mut named = BTreeSet::new();
         self.may_txn_keys(txn, &mut named)?;
-        if named.is_empty() { Ok(()) } else { leases.read().permit_all(&named, self.identity, self.rights) }
+        named.into_iter().try_for_each(|id| leases.read().permit_use(id, self.identity, self.rights))
     }
 
     /// Checks both branches, including nested transactions: the choice of the branch must not reveal data that the user

@@ -76,8 +76,8 @@ fn count_by(
     Ok(before.zip(after).map(|(before, after)| before + keys + after))
 }
 
-/// The keys of blocks that a command has read to count them. A command can count many ranges, and a block can have
-/// hundreds of megabytes of values, so the command reads each block only once.
+/// The keys of blocks that a command has read to count them. A command can count many ranges, and a block can be
+/// very large until its split, so the command reads each block only once.
 #[derive(Default)]
 pub(crate) struct CountedBlocks(Vec<(KeyRange, Vec<Bytes>)>);
 
@@ -99,7 +99,8 @@ impl CountedBlocks {
         while !rest.is_empty() {
             let block = view.shared.key_counts.read().block_of(rest.start());
             let keys = self.keys(view, &block)?;
-            count += keys.iter().filter(|key| rest.contains(key)).count();
+            let first = keys.partition_point(|key| key < rest.start());
+            count += keys[first..].partition_point(|key| rest.contains(key));
             let KeyRange::Span { end, .. } = block else { break };
             rest = rest.rest_from(end);
         }

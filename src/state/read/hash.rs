@@ -80,6 +80,9 @@ impl Digest {
             [id.get(), ttl, remaining].into_iter().for_each(|number| self.number(number));
             let info = leases.info(id).expect("it is among all leases");
             self.bytes(info.owner.as_bytes());
+            if info.is_chosen {
+                self.number(1);
+            }
             self.bytes(&info.key.unwrap_or_default());
             leases.look_at_keys(id, |keys| keys.iter().for_each(|key| self.bytes(key)));
         }

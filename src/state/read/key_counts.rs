@@ -18,7 +18,7 @@ use crate::{DataSize, Fault, format};
 pub(crate) const BLOCK_KEYS_MAX: i64 = if cfg!(test) { 4 } else { 512 };
 
 /// Size in KiB from which a block is split. The blocks at the edges of a range are read.
-pub(super) const BLOCK_KIB_MAX: i64 = if cfg!(test) { 4 } else { 4096 };
+pub(super) const BLOCK_KIB_MAX: i64 = if cfg!(test) { 4 } else { 1024 };
 
 /// The smallest possible key.
 const FIRST: Bytes = Bytes::from_static(&[0]);

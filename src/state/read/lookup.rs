@@ -54,22 +54,6 @@ pub(crate) fn for_each<'k>(
     }
 }
 
-/// Ranges that have every key with one of these prefixes, and each only once. The prefixes must ascend, end with a slash,
-/// and not begin with each other.
-pub(crate) fn ranges_of(view: &ReadView, prefixes: &[Bytes]) -> Vec<KeyRange> {
-    let mut ranges = Vec::new();
-    for part in prefixes.chunks(KEYS_PER_SCAN) {
-        let last = KeyRange::prefix(part[part.len() - 1].clone());
-        let span = KeyRange::Span { start: part[0].clone(), end: last.range_end() };
-        if is_dense(view, &span, part.len()) {
-            ranges.push(span);
-        } else {
-            ranges.extend(part.iter().cloned().map(KeyRange::prefix));
-        }
-    }
-    ranges
-}
-
 /// Whether scanning a range is faster than reading this many of its keys one by one.
 fn is_dense(view: &ReadView, range: &KeyRange, keys: usize) -> bool {
     let steps_max = STEPS_OF_A_READ * keys as i64;

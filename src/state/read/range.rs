@@ -7,6 +7,7 @@ use std::cmp::Ordering;
 use bytes::{BufMut, Bytes, BytesMut};
 use model::{KeyRange, KeyValue, RangeRequest, RangeResponse, Rejection, Revision, SortOrder, SortTarget};
 
+use crate::data_size::counted_bytes;
 use crate::layers::ReadView;
 use crate::read::count;
 use crate::read::scan::Merge;
@@ -66,7 +67,7 @@ pub(crate) struct Answer {
 
 /// The cost of reading a key, in keys with short values.
 pub(crate) fn cost(kv: &KeyValue) -> usize {
-    1 + (kv.key.len() + kv.value.len()) / BYTES_OF_A_KEY
+    1 + counted_bytes(kv) / BYTES_OF_A_KEY
 }
 
 /// Bounds of a read.

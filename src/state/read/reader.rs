@@ -297,6 +297,13 @@ impl Reader {
         self.shared.load().leases.read().permit(id, identity, rights)
     }
 
+    /// Whether another client owns a lease and chose its id. `identity` may mean an ended lease with this id, so it can
+    /// neither renew nor use this one, whatever its rights. No lease is foreign to the cluster, or without authentication.
+    #[must_use]
+    pub fn is_foreign(&self, id: LeaseId, identity: &Identity) -> bool {
+        self.shared.load().leases.read().is_foreign(id, identity)
+    }
+
     /// Whether a key is attached to a lease.
     #[must_use]
     pub fn is_attached(&self, id: LeaseId, key: &[u8]) -> bool {

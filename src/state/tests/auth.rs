@@ -295,6 +295,26 @@ fn a_lease_without_keys_belongs_to_its_owner() {
 }
 
 #[test]
+fn only_its_owner_uses_a_lease_with_a_chosen_id() {
+    let mut rig = Rig::in_memory();
+    with_users(&mut rig);
+    let id = LeaseId::new(1);
+    allowed(&mut rig, "writer", Command::LeaseGrant { id, ttl: 10, is_chosen: true });
+    allowed(&mut rig, "writer", put_leased("b", 1));
+    rig.flush();
+    rig.restart();
+    let in_txn = Command::Txn(txn(vec![Op::Put(PutRequest { lease: id, ..put_request("c", "") })]));
+    let claim = recipes::Command::Claim(lock("d/", Session::Existing(id), Enqueue::TryOnly));
+    for command in [put_leased("c", 1), in_txn, Command::LeaseTtl { id, ttl: 20 }, Command::Recipe(claim.encode())] {
+        assert_eq!(as_user(&mut rig, ROOT, command.clone()), Err(Rejection::LeaseNotFound), "{command:?}");
+        denied(&mut rig, "reader", command.clone());
+        allowed(&mut rig, "writer", command);
+    }
+    rig.reply_to(Identity::cluster(), put_leased("e", 1)).result.unwrap();
+    allowed(&mut rig, ROOT, revoke(1));
+}
+
+#[test]
 fn a_new_user_does_not_own_the_leases_of_a_deleted_one_with_its_name() {
     let mut rig = Rig::in_memory();
     with_users(&mut rig);
@@ -358,20 +378,22 @@ fn a_notice_does_not_take_a_lease_from_its_owner() {
     let mut rig = Rig::in_memory();
     with_users(&mut rig);
     allowed(&mut rig, "writer", grant(1));
+    let may_write = allow("sessions", Access::Write, "/-/_sessions/", "/-/_sessions0");
+    for command in [add_role("sessions"), may_write, grant_role("writer", "sessions")] {
+        allowed(&mut rig, ROOT, auth(command));
+    }
+    allowed(&mut rig, "writer", put_leased("/-/_sessions/1", 1));
     allowed(&mut rig, ROOT, put_leased("/-/_notices/1", 1));
     allowed(&mut rig, "writer", put_leased("b", 1));
     allowed(&mut rig, "writer", revoke(1));
 }
 
 #[test]
-fn a_transaction_checks_each_lease_once_and_passes_few_notices() {
+fn a_transaction_checks_each_lease() {
     let mut rig = Rig::in_memory();
     with_users(&mut rig);
     for lease in 1..=3 {
         allowed(&mut rig, "writer", grant(lease));
-        for notice in 0..10 {
-            allowed(&mut rig, ROOT, put_leased(&format!("/{notice}/_notices/{lease}"), lease));
-        }
     }
     let puts_on = |leases: &[i64]| {
         let put = |(nth, lease): (usize, &i64)| {
@@ -380,7 +402,6 @@ fn a_transaction_checks_each_lease_once_and_passes_few_notices() {
         Command::Txn(txn(vec![Op::Txn(txn(leases.iter().enumerate().map(put).collect()))]))
     };
     allowed(&mut rig, "writer", puts_on(&[1, 2, 1, 2, 1, 2]));
-    assert_eq!(as_user(&mut rig, "writer", puts_on(&[1, 2, 3])), Err(Rejection::RequestTooLarge));
     allowed(&mut rig, ROOT, put_leased("z", 2));
     denied(&mut rig, "writer", puts_on(&[1, 2]));
 }
@@ -390,7 +411,7 @@ fn a_transaction_checks_each_lease_once_and_passes_few_notices() {
 fn no_client_attaches_a_key_to_a_lease_of_the_cluster() {
     let mut rig = Rig::in_memory();
     let lease = LeaseId::of_the_cluster(7);
-    rig.reply_to(Identity::cluster(), Command::LeaseGrant { id: lease, ttl: 60 }).result.unwrap();
+    rig.reply_to(Identity::cluster(), Command::LeaseGrant { id: lease, ttl: 60, is_chosen: false }).result.unwrap();
     let put = Op::Put(PutRequest { lease, ..put_request("b", "1") });
     let inner = Op::Txn(TxnRequest { failure: vec![put.clone()], ..TxnRequest::default() });
     let commands = [put_leased("b", lease.get()), Command::Txn(txn(vec![put])), Command::Txn(txn(vec![inner]))];

@@ -4,11 +4,11 @@ use std::cell::Cell;
 
 use model::{Command, Identity, LeaseId, Rejection, Right};
 use recipes::config::EndWait;
-use recipes::sync::{DropLatch, Tick};
-use recipes::{OpenSession, PutExpiring};
+use recipes::sync::{DropLatch, Take, Tick};
+use recipes::{Enqueue, OpenSession, Place, PutExpiring, Session};
 
 use super::grants::{secured, subject};
-use super::rig::{Rig, bytes, put, put_leased};
+use super::rig::{Rig, bytes, delete, grant, lock, put, put_leased};
 
 const SET: &str = "/pay/config/shop/prod/";
 
@@ -78,6 +78,8 @@ fn a_timer_creates_no_very_long_key() {
         let schedule =
             format!(r#"{{"cron":"","time_zone":"","queue":"{queue}","paused":false,"next_at_ms":7,"skipped":0}}"#);
         as_cluster(&mut rig, put(key, &schedule)).unwrap();
+        let timer = format!(r#"{{"until_ms":7,"queue":"{queue}"}}"#);
+        as_cluster(&mut rig, put(&format!("/_timers{key}"), &timer)).unwrap();
         let tick = Tick { key: bytes(key), due_ms: 7, next_ms: Some(8), value: bytes("now") };
         assert_eq!(as_cluster(&mut rig, recipe(tick)), expected);
     }
@@ -91,7 +93,7 @@ fn drop_latch() -> Command {
 fn the_deletes_of_a_recipe_count_as_reads_unless_its_user_is_root() {
     let mut rig = secured();
     for number in 0..100 {
-        as_cluster(&mut rig, put(&format!("/pay/parties/l/{number}"), &"v".repeat(3072))).unwrap();
+        as_cluster(&mut rig, put(&format!("/pay/parties/l/{number}"), &"v".repeat(1536))).unwrap();
     }
     let user = subject("u", &[Right::Read, Right::Write], "/pay/");
     assert_eq!(rig.reply_to(user, drop_latch()).result, Err(Rejection::RequestTooLarge));
@@ -110,4 +112,48 @@ fn a_recipe_that_deletes_a_range_is_long_work() {
     assert_eq!(RUNS.get(), 0);
     rig.ok(drop_latch());
     assert_eq!(RUNS.get(), 1);
+}
+
+#[test]
+fn the_lines_of_a_recipe_share_one_budget_unless_its_user_is_root() {
+    let (mut rig, user) = (secured(), subject("u", &[Right::Read, Right::Write], "/pay/"));
+    let lines = ["/pay/locks/a/", "/pay/locks/b/"];
+    for (line, number) in lines.iter().flat_map(|line| (0..300).map(move |number| (line, number))) {
+        as_cluster(&mut rig, put(&format!("{line}other/{number}"), "")).unwrap();
+    }
+    let claim = |lease, lines: &[&str]| {
+        let session = Session::New(OpenSession { lease: LeaseId::new(lease), ttl: 60, record: None });
+        let places = lines.iter().map(|line| Place::Mutex { prefix: bytes(line) }).collect();
+        let record = Some(bytes(&format!("/pay/sets/s/{lease}")));
+        recipe(recipes::Claim { places, record, ..lock("", session, Enqueue::Enqueue { waiting_max: None }) })
+    };
+    // The second time, both lines are in memory.
+    for lease in [1, 2] {
+        assert_eq!(rig.reply_to(user.clone(), claim(lease, &lines)).result, Err(Rejection::RequestTooLarge));
+        assert_eq!(as_cluster(&mut rig, claim(lease, &lines)), Ok(()));
+    }
+    assert!(rig.reply_to(user, claim(3, &lines[..1])).result.is_ok());
+}
+
+#[test]
+fn a_queue_with_too_many_holds_is_refused_whether_or_not_it_is_in_memory() {
+    let take = || {
+        let (messages, holds, dead, attempts_max) = (bytes("m/"), bytes("h/"), bytes("d/"), bytes("attempts"));
+        recipe(Take { messages, holds, dead, attempts_max, session: Session::Existing(LeaseId::new(1)) })
+    };
+    for is_in_memory in [true, false] {
+        let mut rig = Rig::in_memory();
+        rig.ok(grant(1));
+        rig.apply((0..250).flat_map(|number| ["m", "h"].map(|folder| put(&format!("{folder}/{number}"), "1"))));
+        rig.ok(take());
+        rig.put("h/one more", "1");
+        if !is_in_memory {
+            rig.flush();
+            rig.restart();
+        }
+        assert_eq!(rig.refused(take()), Rejection::RequestTooLarge);
+        rig.ok(delete("h/7", ""));
+        rig.ok(take());
+        assert_eq!(rig.keys_of(LeaseId::new(1)), ["h/7"]);
+    }
 }

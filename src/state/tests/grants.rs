@@ -286,7 +286,7 @@ fn an_owner_renews_its_session_only_with_the_rights_to_all_its_own_keys() {
         rig.reader().permit_renewal(LeaseId::new(1), who, who.grant.as_ref().unwrap().rights()).is_ok()
     };
     ok(&mut rig, &wide, grant(1));
-    for key in ["/own/a", "/own/b", "/pay/_notices/1", "/pay/priority-elections/e/leader"] {
+    for key in ["/own/a", "/own/b"] {
         ok(&mut rig, &wide, put_leased(key, 1));
         assert!(may_renew(&rig, &narrow), "{key}");
     }
@@ -295,6 +295,84 @@ fn an_owner_renews_its_session_only_with_the_rights_to_all_its_own_keys() {
     assert!(may_renew(&rig, &wide) && !may_renew(&rig, &narrow));
     denied(&mut rig, &narrow, revoke(1));
     denied(&mut rig, &narrow, put_leased("/own/c", 1));
+}
+
+/// Such a key holds the lock `/pay` of etcd's API.
+#[test]
+fn a_notice_or_a_leadership_is_exempt_only_with_the_right_to_its_cause() {
+    let election = ("/pay/priority-elections/e/leader", "/pay/priority-elections/e/candidates/1");
+    for (given, cause) in [("/pay/_notices/1", "/pay/_sessions/1"), election] {
+        let mut rig = secured();
+        let wide = subject("a", &[Right::Write], "/");
+        let [revoked, narrow] = ["/own/", cause].map(|prefix| subject("a", &[Right::Write], prefix));
+        ok(&mut rig, &wide, grant(1));
+        ok(&mut rig, &wide, put_leased(given, 1));
+        denied(&mut rig, &revoked, revoke(1));
+        denied(&mut rig, &narrow, revoke(1));
+        ok(&mut rig, &wide, put_leased(cause, 1));
+        denied(&mut rig, &revoked, revoke(1));
+        ok(&mut rig, &narrow, revoke(1));
+    }
+}
+
+#[test]
+fn a_notice_needs_the_right_to_the_claim_and_none_to_notices() {
+    let mut rig = secured();
+    ok(&mut rig, &member("a"), acquire(new_session(1)));
+    let notify = |key: &str| {
+        let notice = Notice { key: bytes(key), value: bytes("please") };
+        recipe(&Notify { record: contender_key(&bytes(LOCK), LeaseId::new(1)), token: None, notice }.into())
+    };
+    denied(&mut rig, &subject("b", &[Right::Read], LOCK), notify("/pay/_notices/1"));
+    for key in ["/pay/_notices/1", "/pay/_notices/2", "/shop/_notices/1", "/pay/kv/a"] {
+        ok(&mut rig, &subject("b", &[Right::Read, Right::TakePart], LOCK), notify(key));
+    }
+    assert_eq!(rig.keys_of(LeaseId::new(1)), ["/pay/_notices/1", "/pay/_sessions/1", "/pay/locks/orders/1"]);
+    let parts = [LOCK, "/pay/_sessions/"].map(|prefix| (RightSet::of(&[Right::Write]), bytes(prefix)));
+    let admin = Identity::of_subject("https://issuer#admin".to_owned(), Arc::new(Grant::new(parts.into()).unwrap()));
+    ok(&mut rig, &admin, revoke(1));
+}
+
+#[test]
+fn a_user_who_may_report_uses_only_its_own_sessions() {
+    let mut rig = secured();
+    let may_report = allow("report", model::Access::Write, "/pay/config/a/b/clients/", "");
+    for command in [add_role("report"), may_report, allow("report", model::Access::Read, "/pay/", "/pay0")] {
+        ok(&mut rig, &Identity::cluster(), Command::Auth(command));
+    }
+    let [a, b] = [("a", 1), ("b", 2)].map(|(name, session)| {
+        for command in [add_user(name), grant_role(name, "report")] {
+            ok(&mut rig, &Identity::cluster(), Command::Auth(command));
+        }
+        let user = Identity::of_user(name.to_owned(), rig.reader().auth().revision());
+        let Session::New(open) = new_session(session) else { panic!("it is new") };
+        ok(&mut rig, &user, recipe(&open.into()));
+        user
+    });
+    ok(&mut rig, &Identity::cluster(), put("/pay/config/a/b/releases/0000000000000001", ""));
+    let (set, client, status) = (bytes("/pay/config/a/b/"), bytes("web"), recipes::config::AckStatus::Applied);
+    let report =
+        recipes::config::Acknowledge { set, client, lease: LeaseId::new(1), version: 1, status, value: bytes("{}") };
+    let report = recipe(&report.into());
+    ok(&mut rig, &a, report.clone());
+    assert_eq!(rig.keys_of(LeaseId::new(1)), ["/pay/_sessions/1", "/pay/config/a/b/clients/web"]);
+    let release = recipe(&Release { key: bytes("/pay/_sessions/1"), token: None }.into());
+    for command in [report, release, revoke(1), put("/pay/config/a/b/clients/web", ""), acquire(new_session(3))] {
+        denied(&mut rig, &b, command);
+    }
+    ok(&mut rig, &a, revoke(1));
+}
+
+#[test]
+fn the_owner_of_an_expired_session_frees_its_delayed_lock() {
+    let mut rig = secured();
+    let value = bytes(r#"{"lock_delay":{"seconds":15,"locks":"/pay/locks/"}}"#);
+    let record = Some(SessionRecord { key: bytes("/pay/_sessions/1"), value });
+    ok(&mut rig, &member("a"), acquire(Session::New(OpenSession { lease: LeaseId::new(1), ttl: 60, record })));
+    ok(&mut rig, &Identity::cluster(), Command::LeaseExpire { id: LeaseId::new(1), stay: LeaseId::new(9) });
+    denied(&mut rig, &member("b"), release(1));
+    ok(&mut rig, &member("a"), release(1));
+    assert!(rig.keys_of(LeaseId::new(9)).is_empty());
 }
 
 #[test]
@@ -320,6 +398,38 @@ fn deleting_the_own_key_of_a_lease_does_not_end_its_keys_in_other_namespaces() {
     ok(&mut rig, &owner, put_leased("/private/locks/job/1", 1));
     ok(&mut rig, &tenant, delete(LOCK, "/pay/locks/orders0"));
     assert_eq!(rig.keys_of(LeaseId::new(1)), ["/pay/_sessions/1", "/private/locks/job/1"]);
+}
+
+#[test]
+fn a_lease_of_a_user_has_few_long_keys() {
+    let (mut rig, user) = (secured(), subject("u", &[Right::Read, Right::Write], "/pay/"));
+    ok(&mut rig, &user, grant(1));
+    // Each counts as 30 KiB.
+    let attach = |number: usize| put_leased(&format!("/pay/{number:04091}"), 1);
+    for number in 0..16 {
+        ok(&mut rig, &user, attach(number));
+    }
+    assert_eq!(rig.reply_to(user.clone(), attach(16)).result, Err(Rejection::RequestTooLarge));
+    ok(&mut rig, &user, revoke(1));
+}
+
+#[test]
+fn a_write_of_a_user_counts_few_ranges() {
+    let (mut rig, user) = (secured(), subject("u", &[Right::Read, Right::Write], "/pay/"));
+    for key in ["/pay/1", "/pay/2"] {
+        ok(&mut rig, &user, put(key, ""));
+    }
+    let all = read("/pay/", "/pay0");
+    for range in [RangeRequest { count_only: true, ..all.clone() }, all.with_limit(1)] {
+        let counts = |ranges| {
+            let mut ops = vec![Op::Range(range.clone()); ranges];
+            ops.push(Op::Put(put_request("/pay/1", "")));
+            Command::Txn(txn(ops))
+        };
+        ok(&mut rig, &user, counts(50));
+        assert_eq!(rig.reply_to(user.clone(), counts(70)).result, Err(Rejection::RequestTooLarge));
+        ok(&mut rig, &Identity::cluster(), counts(70));
+    }
 }
 
 #[test]

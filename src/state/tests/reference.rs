@@ -95,7 +95,7 @@ impl Reference {
                 self.compact_revision = *revision;
                 Ok(Outcome::Compacted)
             }
-            Command::LeaseGrant { id, ttl } => match self.leases.insert(*id, (*ttl, 0)) {
+            Command::LeaseGrant { id, ttl, .. } => match self.leases.insert(*id, (*ttl, 0)) {
                 Some(_) => Err(Rejection::LeaseExists),
                 None => Ok(Outcome::LeaseGranted { id: *id, ttl: *ttl }),
             },

@@ -234,7 +234,7 @@ pub(super) fn put_leased(key: &str, lease: i64) -> Command {
 }
 
 pub(super) fn grant(lease: i64) -> Command {
-    Command::LeaseGrant { id: LeaseId::new(lease), ttl: 10 }
+    Command::LeaseGrant { id: LeaseId::new(lease), ttl: 10, is_chosen: false }
 }
 
 pub(super) fn revoke(lease: i64) -> Command {

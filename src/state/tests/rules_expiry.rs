@@ -3,11 +3,11 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
-use model::{Command, EventKind, KeyValue, LeaseChange, LeaseId, Rejection};
+use model::{Command, EventKind, KeyValue, LeaseChange, LeaseId, PutRequest, Rejection};
 use recipes::sync::{Candidate, Nominate};
 use recipes::{Claim, ClaimOutcome, ClaimStatus, Enqueue, OpenSession, Place, Session, SessionRecord};
 
-use super::rig::{Rig, delete, grant, lock, put, put_leased, revoke};
+use super::rig::{Rig, delete, grant, lock, put, put_leased, put_request, revoke};
 use crate::apply::queues::LINE_WEIGHT_MAX;
 use crate::{DataSize, Outcome};
 
@@ -107,6 +107,17 @@ fn locks_of_closed_sessions_and_without_a_delay_are_free_at_once() {
 }
 
 #[test]
+fn a_rewritten_record_has_no_delay_and_a_record_of_another_namespace_cancels_none() {
+    let mut rig = Rig::in_memory();
+    let leased = |key, value, lease| Command::Put(PutRequest { lease: id(lease), ..put_request(key, value) });
+    rig.apply([open(1, "{}"), open(2, DELAYED), claim(1, &["x"]), claim(2, &["y"])]);
+    rig.apply([leased("/a/_sessions/1", DELAYED, 1), leased("/b/k", r#"{"keys":["/a/locks/y/2","none"]}"#, 2)]);
+    rig.apply([expire(1, 98), expire(2, 99)]);
+    assert_eq!(key(&rig, "/a/locks/x/1"), None);
+    assert_eq!(key(&rig, "/a/locks/y/2").unwrap().lease, id(99));
+}
+
+#[test]
 fn of_a_set_all_locks_stay_or_none() {
     let mut rig = Rig::in_memory();
     rig.apply([open(1, DELAYED), open(2, DELAYED), open(3, DELAYED), claim(3, &["c"])]);
@@ -177,6 +188,35 @@ fn a_leadership_passes_by_sessions_that_end_at_the_same_time() {
 }
 
 #[test]
+fn the_end_of_a_session_leaves_a_vacancy_among_too_many_candidates() {
+    for is_in_memory in [true, false] {
+        let mut rig = Rig::in_memory();
+        rig.apply([grant(1), grant(2), nominate(1, "e", 0), nominate(2, "e", 0)]);
+        let other = |number| put(&format!("/a/priority-elections/e/candidates/other{number}"), "");
+        rig.apply((0..LINE_WEIGHT_MAX / 5).map(other));
+        if !is_in_memory {
+            rig.flush();
+            rig.crash();
+        }
+        rig.ok(revoke(1));
+        let leader = |rig: &Rig| key(rig, "/a/priority-elections/e/leader").map(|kv| kv.lease);
+        assert_eq!(leader(&rig), None);
+        rig.ok(nominate(2, "e", 0));
+        assert_eq!(leader(&rig), Some(id(2)));
+    }
+}
+
+/// A read of all keys of the election would be refused.
+#[test]
+fn a_nomination_does_not_read_all_keys_of_its_election() {
+    let mut rig = Rig::in_memory();
+    rig.apply([grant(1)]);
+    rig.apply((0..=LINE_WEIGHT_MAX).map(|number| put(&format!("/a/priority-elections/e/other/{number}"), "")));
+    rig.ok(nominate(1, "e", 0));
+    assert_eq!(key(&rig, "/a/priority-elections/e/leader").unwrap().lease, id(1));
+}
+
+#[test]
 fn a_lease_that_is_in_use_takes_no_locks() {
     let mut rig = Rig::in_memory();
     rig.apply([open(1, DELAYED), claim(1, &["x"]), grant(9)]);
@@ -215,7 +255,7 @@ fn claims_in_lines_that_are_too_long_to_read_stay_for_the_lock_delay() {
     rig.apply([open(1, DELAYED), open(2, DELAYED)]);
     for lock in ["x", "y"] {
         rig.apply([claim(1, &[lock]), claim(2, &[lock])]);
-        crowd(&mut rig, lock, LINE_WEIGHT_MAX / 2);
+        crowd(&mut rig, lock, LINE_WEIGHT_MAX / 4);
     }
     rig.ok(expire(2, 99));
     assert_eq!(key(&rig, "/a/locks/x/2"), None, "it waited");

@@ -23,7 +23,7 @@ fn attached(rig: &Rig, lease: i64) -> Vec<Bytes> {
 #[test]
 fn grants_are_refused_when_the_lease_exists_or_cannot() {
     let mut rig = Rig::in_memory();
-    let grant_for = |lease, ttl| Command::LeaseGrant { id: id(lease), ttl };
+    let grant_for = |lease, ttl| Command::LeaseGrant { id: id(lease), ttl, is_chosen: true };
     assert_eq!(rig.ok(grant_for(-3, 60)), Outcome::LeaseGranted { id: id(-3), ttl: 60 });
     assert_eq!(rig.refused(grant_for(-3, 5)), Rejection::LeaseExists);
     assert_eq!(rig.refused(grant_for(1, i64::MAX)), Rejection::LeaseTtlTooLarge);
@@ -160,7 +160,7 @@ fn checkpoints_are_kept_and_reported() {
         rig.restart();
         assert_eq!(
             rig.reader().lease(id(1)),
-            Some(LeaseInfo { ttl: 10, remaining: 4, key: None, owner: String::new() })
+            Some(LeaseInfo { ttl: 10, remaining: 4, key: None, owner: String::new(), is_chosen: false })
         );
     }
 }

@@ -1,19 +1,20 @@
 //! Delivers missed events to watchers that are behind, from the recent changes or from scans of the history.
 //!
 //! If the changes are in memory, a watcher catches up as soon as its stream has space. Otherwise, the hub scans the history, one scan at a time. Each
-//! scan serves all watchers that are about equally far behind. The first scans serve those that are furthest behind: these soon reach the others, and
-//! share the remaining scans with them.
+//! scan serves all watchers that are about equally far behind. The readers take turns. A scan starts at the watcher of its reader that is
+//! furthest behind: this one soon reaches the others, and shares the remaining scans with them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use model::Revision;
 
-use super::Engine;
+use super::{BYTES_PER_LOOK, Engine, LOOKS_MAX, RANGE_BYTES_MAX};
 use crate::message::{Selection, Selections, WatchEvents, WatchMessage};
 use crate::scan::{Finding, MissedChanges, Scan, ScanTarget, Scanned};
 use crate::scanned_memory::{Charge, ScanningStream};
 use crate::slab::Key;
+use crate::stream::ReaderId;
 use crate::watcher::{Position, Stream, Watcher};
 
 /// Maximum number of watchers that one scan serves.
@@ -63,9 +64,10 @@ impl Engine {
             return Some(0);
         }
         let (mut selections, mut bytes, mut checks, mut reached) = (Vec::new(), 0, 0, next);
+        let checks_per_event = 1 + watcher.range_bytes() / BYTES_PER_LOOK;
         for kept in self.recent.since(next) {
             reached = kept.change.revision.next();
-            checks += kept.change.events.len();
+            checks += kept.change.events.len() * checks_per_event;
             if let Some(selection) = watcher.select(&kept.change) {
                 selections.push(selection);
                 bytes += kept.bytes;
@@ -104,11 +106,14 @@ impl Engine {
 
     /// Returns the next scan, if watchers need one. They wait until it is [finished](Self::finish_scan).
     pub(crate) fn next_scan(&mut self) -> Option<Scan> {
-        let due: Vec<(Revision, Key<Watcher>)> = self.remote.iter().take(TARGETS_MAX).copied().collect();
-        let mut targets = Vec::with_capacity(due.len());
-        for (next, key) in due {
+        let (mut targets, mut range_bytes) = (Vec::new(), 0);
+        for (next, key) in self.remote.next_turn(TARGETS_MAX) {
+            if range_bytes >= RANGE_BYTES_MAX {
+                break;
+            }
             self.put(key, Position::Scanned, next);
             let Some(watcher) = self.watchers.get(key) else { continue };
+            range_bytes += watcher.range_bytes();
             let (range, filters, prev_kv) = (watcher.range.clone(), watcher.filters, watcher.prev_kv);
             targets.push(ScanTarget { watcher: key, range, filters, prev_kv, next });
         }
@@ -126,6 +131,9 @@ impl Engine {
             let scanned_next = scanned.next;
             match finding {
                 Finding::Compacted(left) => self.lose(key, left),
+                Finding::Postponed => self.put(key, Position::Remote, next),
+                // The scan ended before this watcher's revision. The watcher must not miss the turn of its reader.
+                Finding::Events { .. } if next >= scanned.next => self.put(key, Position::Remote, next),
                 #[cfg(seeded_bugs)]
                 Finding::Events { .. } if model::seeded_bug("watch that skips what it missed") => {
                     self.place(key, next.max(scanned_next));
@@ -147,8 +155,8 @@ impl Engine {
     }
 
     /// Counts the findings of a scan for their readers. `None` for a reader that is at its limit.
-    fn charges(&self, scanned: &Scanned) -> BTreeMap<Arc<str>, Option<Arc<Charge>>> {
-        let mut found = BTreeMap::<Arc<str>, usize>::new();
+    fn charges(&self, scanned: &Scanned) -> BTreeMap<ReaderId, Option<Arc<Charge>>> {
+        let mut found = BTreeMap::<ReaderId, usize>::new();
         for (key, finding) in &scanned.findings {
             if let Finding::Events { bytes: bytes @ 1.., .. } = finding
                 && let Some(reader) = self.reader_of(*key)
@@ -156,14 +164,14 @@ impl Engine {
                 *found.entry(reader).or_default() += bytes;
             }
         }
-        let charge = |(reader, bytes): (Arc<str>, usize)| {
+        let charge = |(reader, bytes): (ReaderId, usize)| {
             let charge = self.scanned_memory.charge(&reader, bytes.min(scanned.bytes));
             (reader, charge)
         };
         found.into_iter().map(charge).collect()
     }
 
-    fn reader_of(&self, key: Key<Watcher>) -> Option<Arc<str>> {
+    fn reader_of(&self, key: Key<Watcher>) -> Option<ReaderId> {
         self.streams.get(self.watchers.get(key)?.stream)?.queue.reader()
     }
 
@@ -190,8 +198,13 @@ impl Engine {
                 self.known = self.revision();
             }
             MissedChanges::Changes { changes, next } => {
+                self.looks = 0;
                 for change in &changes {
                     self.pass_over(change.revision);
+                    // The hub reads the remaining changes again, and other tasks run meanwhile.
+                    if self.looks > LOOKS_MAX {
+                        return;
+                    }
                     self.fan_out(change);
                 }
                 self.pass_over(next);

@@ -8,11 +8,12 @@ use std::sync::Arc;
 use bytes::Bytes;
 use model::{Event, KeyRange, Revision};
 
+use super::is_synced;
 use crate::recent_changes::RecentChanges;
 use crate::request::watched;
 use crate::scan::{MissedChanges, Scanned};
 use crate::testing::{Dice, Rig, TestStore, Write, now, revision};
-use crate::{Filters, History, Refusal, WatchEvents, WatchMessage, WatchRequest, WatchStream};
+use crate::{Filters, History, ReaderId, Refusal, WatchEvents, WatchMessage, WatchRequest, WatchStream};
 
 const KEYS: [&str; 6] = ["a", "b", "ba", "bb", "c", "d"];
 
@@ -279,6 +280,12 @@ impl World {
             _ if self.dice.roll(10) == 0 => self.rig.handle.reset(),
             _ => self.rig.engine.serve(1),
         }
+        let engine = &self.rig.engine;
+        for (_, stream) in engine.streams.iter() {
+            let mut watchers = stream.watchers.values().map(|key| engine.watchers.get(*key).expect("a watcher"));
+            let are_synced = watchers.all(|watcher| is_synced(watcher, engine.revision()));
+            assert_eq!(stream.is_synced(engine.revision()), are_synced && !stream.watchers.is_empty());
+        }
     }
 
     fn write(&mut self) {
@@ -311,6 +318,7 @@ impl World {
     fn open_or_drop(&mut self) {
         if self.clients.len() < 4 {
             let stream = self.rig.handle.open_stream(self.dice.choose(&[1, 2, 5, 50]));
+            stream.set_reader(ReaderId::of_user(["a", "b", "c"][self.clients.len() % 3]));
             let (asked, watchers) = (VecDeque::new(), BTreeMap::new());
             self.clients.push(Client {
                 stream,

@@ -1,10 +1,11 @@
 //! Requests of streams: they create and cancel watchers, or ask for progress.
 
+use std::iter;
 use std::sync::Arc;
 
 use model::Revision;
 
-use super::{Engine, is_synced};
+use super::Engine;
 use crate::message::{Refusal, WatchMessage};
 use crate::queue::{NextRequest, REQUESTS_MAX, StreamQueue};
 use crate::request::{Request, WatchRequest, watched};
@@ -33,7 +34,7 @@ impl Engine {
     }
 
     fn create(&mut self, key: Key<Stream>, request: WatchRequest) {
-        let revision = self.store_revision();
+        let (revision, delivered) = (self.store_revision(), self.revision());
         let Some(stream) = self.streams.get_mut(key) else { return };
         let range = watched(request.range);
         let is_taken = request.id.is_some_and(|id| stream.watchers.contains_key(&id));
@@ -52,7 +53,7 @@ impl Engine {
         stream.queue.push(WatchMessage::Created { id, revision }, 0);
         let start = request.start_revision;
         let next = if start == Revision::ZERO { revision.next() } else { start };
-        let watcher = self.watchers.insert(Watcher {
+        let watcher = Watcher {
             stream: key,
             id,
             range: range.clone(),
@@ -63,8 +64,14 @@ impl Engine {
             next,
             position: Position::Live,
             is_quiet: true,
-        });
+        };
+        self.indexed_bytes += watcher.range_bytes();
+        let watcher = self.watchers.insert(watcher);
         stream.watchers.insert(id, watcher);
+        stream.live += 1;
+        if start > delivered {
+            stream.late_starts.insert((start, watcher));
+        }
         self.index.insert(&range, watcher);
         self.counters.watchers.add(1);
         self.place(watcher, next);
@@ -81,11 +88,7 @@ impl Engine {
     /// Removes a dropped stream. If it has many watchers, this takes several visits, so that the hub serves other streams in between.
     fn close(&mut self, key: Key<Stream>) {
         let Some(stream) = self.streams.get_mut(key) else { return };
-        let some: Vec<(i64, Key<Watcher>)> =
-            stream.watchers.iter().map(|(id, watcher)| (*id, *watcher)).take(FORGOTTEN_PER_VISIT).collect();
-        for (id, _) in &some {
-            stream.watchers.remove(id);
-        }
+        let some: Vec<_> = iter::from_fn(|| stream.watchers.pop_first()).take(FORGOTTEN_PER_VISIT).collect();
         let is_last = stream.watchers.is_empty();
         if !is_last {
             self.to_visit.push_back(Arc::clone(&stream.queue));
@@ -102,6 +105,10 @@ impl Engine {
         let Some(watcher) = self.watchers.get(key) else { return };
         if watcher.position != Position::Compacted {
             self.index.remove(&watcher.range, key);
+            self.indexed_bytes += watcher.range_bytes();
+        }
+        if let Some(stream) = self.streams.get_mut(watcher.stream) {
+            stream.late_starts.remove(&(watcher.start, key));
         }
         let next = watcher.next;
         // This removes the watcher from all waiting sets.
@@ -124,16 +131,14 @@ impl Engine {
     /// Answers the requests for progress whose revision the hub has reached.
     pub(super) fn answer_progress(&mut self) {
         let revision = self.revision();
-        let (streams, watchers) = (&mut self.streams, &self.watchers);
+        let streams = &mut self.streams;
         self.asking.retain(|key| {
             let Some(stream) = streams.get_mut(*key) else { return false };
             if stream.progress_due.is_some_and(|due| due > revision) {
                 return true;
             }
             stream.progress_due = None;
-            let mut all = stream.watchers.values().map(|watcher| watchers.get(*watcher));
-            let is_synced = all.all(|watcher| watcher.is_some_and(|watcher| is_synced(watcher, revision)));
-            if is_synced && !stream.watchers.is_empty() {
+            if stream.is_synced(revision) {
                 stream.queue.push(WatchMessage::Progress { id: None, revision }, 0);
             }
             false

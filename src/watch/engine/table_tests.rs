@@ -3,9 +3,9 @@
 use bytes::Bytes;
 use model::KeyRange;
 
-use super::MISSED_MAX;
+use super::{LOOKS_PER_PAUSE, MISSED_MAX, RANGE_BYTES_MAX};
 use crate::testing::{Rig, TestStore, events, now, prefix, revision, single};
-use crate::{Filters, Refusal, WatchMessage, WatchRequest};
+use crate::{Filters, ReaderId, Refusal, WatchMessage, WatchRequest};
 
 /// A store at revision 6: `a` put, changed, deleted (2, 3, 4), `b` put (5), `a` put again (6).
 fn rig() -> Rig {
@@ -480,4 +480,76 @@ fn a_change_of_long_keys_is_delivered_in_turns() {
         assert_eq!(rig.handle.counters().behind.get(), behind);
         assert_eq!(events(&rig.received(&stream)).len(), 2);
     }
+}
+
+#[test]
+fn readers_take_turns_in_the_history() {
+    let store = TestStore::with_read_max(1);
+    for _ in 0..5 {
+        store.write(&[("a", Some("1"))]);
+    }
+    let mut rig = Rig::new(&store, 100);
+    let [greedy, other] = ["greedy", "other"].map(|user| {
+        let stream = rig.handle.open_stream(100);
+        stream.set_reader(ReaderId::of_user(user));
+        stream
+    });
+    now(other.create(all().starting_at(revision(5)))).unwrap();
+    for _ in 0..4 {
+        now(greedy.create(WatchRequest::new(single("x")).starting_at(revision(2)))).unwrap();
+        rig.engine.take_turn();
+        assert!(rig.scan());
+    }
+    let heard: Vec<_> = std::iter::from_fn(|| other.try_recv()).collect();
+    assert_eq!(events(&heard), pairs(&[(5, "a"), (6, "a")]));
+}
+
+#[test]
+fn a_scan_with_much_work_serves_fewer_watchers_and_skips_nothing() {
+    let store = TestStore::with_read_max(0);
+    let keys = ["b", "c"].map(|letter| letter.repeat(4000));
+    store.write(&[("a", Some("1"))]);
+    store.write(&[(&keys[0], Some("1")), (&keys[1], Some("1"))]);
+    let mut rig = Rig::new(&store, 100);
+    let streams = [(); 3].map(|()| rig.handle.open_stream(100));
+    for stream in &streams {
+        now(stream.create(all().starting_at(revision(2)))).unwrap();
+    }
+    rig.engine.take_turn();
+    assert!(rig.scan());
+    assert_eq!(rig.handle.counters().behind.get(), 2);
+    for stream in &streams {
+        assert_eq!(events(&rig.received(stream)), pairs(&[(2, "a"), (3, &keys[0]), (3, &keys[1])]));
+    }
+}
+
+#[test]
+fn a_turn_and_a_scan_take_few_long_ranges() {
+    let mut rig = restarted(4);
+    let long = WatchRequest::new(single(&"k".repeat(RANGE_BYTES_MAX))).starting_at(revision(2));
+    let streams = [(); 2].map(|()| rig.handle.open_stream(100));
+    for stream in &streams {
+        now(stream.create(long.clone())).unwrap();
+    }
+    for watchers in [1, 2] {
+        rig.engine.take_turn();
+        assert_eq!(rig.handle.counters().watchers.get(), watchers);
+    }
+    for behind in [1, 0] {
+        assert!(rig.scan());
+        assert_eq!(rig.handle.counters().behind.get(), behind);
+    }
+}
+
+#[test]
+fn the_hub_pauses_between_changes_with_many_watchers() {
+    let mut rig = Rig::new(&TestStore::with_read_max(0), 100);
+    let stream = rig.handle.open_stream(2 * LOOKS_PER_PAUSE);
+    for _ in 0..LOOKS_PER_PAUSE {
+        rig.create(&stream, all());
+    }
+    let [first, second] = ["1", "2"].map(|value| rig.store.write(&[("a", Some(value))]));
+    let are_done = [&first, &second, &second].map(|batch| rig.engine.take_batch(batch));
+    assert_eq!(are_done, [true, false, true]);
+    assert_eq!(events(&rig.received(&stream)).len(), 2 * LOOKS_PER_PAUSE);
 }

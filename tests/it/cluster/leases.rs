@@ -5,7 +5,8 @@ use std::time::{Duration, Instant};
 use proto::etcdserverpb::lease_client::LeaseClient;
 use proto::etcdserverpb::{LeaseGrantRequest, LeaseKeepAliveRequest, LeaseTimeToLiveRequest};
 
-use super::members::Cluster;
+use super::http::request;
+use super::members::{CALM, Cluster};
 use super::program::Program;
 
 const TTL: Duration = Duration::from_secs(6);
@@ -80,6 +81,41 @@ async fn a_leader_that_is_not_confirmed_renews_nothing() {
     }
     followers.iter().for_each(|number| cluster.members[*number].signal("CONT"));
     cluster.until("an answer", renewed).await;
+}
+
+/// The follower gets no entries, but its calls reach the leader.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_follower_that_is_behind_renews_nothing_for_a_revoked_user() {
+    if Program::chosen() == Program::Etcd {
+        return;
+    }
+    let cluster = Cluster::start(3, 0, &[CALM]).await;
+    let leader = cluster.leader().await;
+    let follower = (leader + 1) % 3;
+    let post = async |at: usize, path: &str, headers: &str, body: &str| {
+        request(&cluster.members[at].client_url, "POST", path, headers, body).await.expect("an answer")
+    };
+    let ann = r#"{"name":"ann","password":"secret"}"#;
+    for (path, body) in [
+        ("user/add", r#"{"name":"root","password":"secret"}"#),
+        ("user/grant", r#"{"user":"root","role":"root"}"#),
+        ("user/add", ann),
+        ("user/grant", r#"{"user":"ann","role":"root"}"#),
+        ("enable", "{}"),
+    ] {
+        assert_eq!(post(leader, &format!("/v3/auth/{path}"), "", body).await.status, 200, "{path}");
+    }
+    let login = post(leader, "/v3/auth/authenticate", "", ann).await.body;
+    let token = format!("Authorization: Bearer {}\r\n", login["token"].as_str().expect("a token"));
+    let session = post(leader, "/v1/sessions", &token, r#"{"ttl":"10m"}"#).await.body;
+    let keepalive = format!("/v1/sessions/{}/keepalive", session["id"].as_str().expect("an id"));
+    let status = async || post(follower, &keepalive, &token, "{}").await.status;
+    cluster.until("a renewal", async || (status().await == 200).then_some(())).await;
+    cluster.network.close_port(follower, leader);
+    assert_eq!(post(leader, "/v3/auth/user/revoke", &token, r#"{"name":"ann","role":"root"}"#).await.status, 200);
+    assert_ne!(tokio::time::timeout(TTL / 12, status()).await.ok(), Some(200));
+    cluster.network.heal();
+    cluster.until("a refusal", async || (status().await == 403).then_some(())).await;
 }
 
 /// K32: the leader changes twice during each TTL of a lease. Without renewals, the lease ends within twice its TTL.

@@ -64,7 +64,7 @@ async fn call(client: &mut Client, id: i64, call: LeaseCall, ttl: i64) -> LeaseO
     let answered = client.cluster.ask(place, PATIENCE, |handle| async move {
         match call {
             LeaseCall::Grant => handle.leases().grant(Identity::default(), lease, ttl).await.map(|(.., ttl)| Some(ttl)),
-            LeaseCall::KeepAlive => Ok(handle.leases().keep_alive(lease).await?),
+            LeaseCall::KeepAlive => handle.leases().keep_alive_for(&Identity::default(), lease).await,
             LeaseCall::Revoke => match handle.leases().revoke(Identity::default(), lease).await {
                 Ok(_) | Err(node::Error::Rejected(Rejection::LeaseNotFound)) => Ok(None),
                 Err(error) => Err(error),

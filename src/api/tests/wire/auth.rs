@@ -608,20 +608,19 @@ async fn a_user_asks_as_much_as_they_may_and_gives_back_all_they_have() {
     member.stop().await;
 }
 
-/// An administrator who requests the release of a lock attaches a key to the holder's lease.
+/// The last key has the name of a notice, but the lease has no session. It holds the lock `/y`.
 #[tokio::test]
-async fn a_user_renews_their_own_lease_with_a_notice_but_no_other_foreign_key() {
+async fn a_user_does_not_renew_their_own_lease_with_a_foreign_key() {
     let member = secured().await;
     let (root, writer) = (log_in(&member, "root").await, log_in(&member, "writer").await);
-    let grant = pb::LeaseGrantRequest { id: 77, ttl: 600 };
-    member.lease().await.lease_grant(with(Some(&writer), grant)).await.expect("a lease");
+    let grant = pb::LeaseGrantRequest { id: 0, ttl: 600 };
+    let lease = member.lease().await.lease_grant(with(Some(&writer), grant)).await.expect("a lease").into_inner().id;
     let mut kv = member.kv().await;
-    for (token, key) in [(&writer, "c"), (&root, "/y/_notices/4d")] {
-        kv.put(with(Some(token), pb::PutRequest { lease: 77, ..put(key, "") })).await.expect("a put");
-    }
-    assert_eq!(keep_alive(77, member.channel().await, Some(writer.clone())).await, OK);
-    kv.put(with(Some(&root), pb::PutRequest { lease: 77, ..put("y", "") })).await.expect("a put");
-    assert_eq!(keep_alive(77, member.channel().await, Some(writer)).await, NO);
+    kv.put(with(Some(&writer), pb::PutRequest { lease, ..put("c", "") })).await.expect("a put");
+    assert_eq!(keep_alive(lease, member.channel().await, Some(writer.clone())).await, OK);
+    let notice = format!("/y/_notices/{lease:x}").into();
+    kv.put(with(Some(&root), pb::PutRequest { key: notice, lease, ..Default::default() })).await.expect("a put");
+    assert_eq!(keep_alive(lease, member.channel().await, Some(writer)).await, NO);
     member.stop().await;
 }
 

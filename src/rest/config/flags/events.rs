@@ -112,7 +112,7 @@ impl FlagStream {
             read => (read, false),
         };
         let (revision, pointers) = read?;
-        let changes = Changes::after(&rest, &selection, revision, pointers).await;
+        let changes = Changes::after(&rest, &caller, &selection, revision, pointers).await;
         let has_missed = is_compacted || since.is_err_and(|reset| reset.is_some());
         let heartbeat = Heartbeat::new(rest.draining.clone(), caller.expires_at());
         let heartbeat = heartbeat.while_readable(&rest.handle, &caller, selection.range_of(selection.own));
@@ -129,7 +129,7 @@ impl FlagStream {
     async fn start_again(&mut self) {
         match Pointers::read(&self.rest, &self.caller, &self.selection, Revision::ZERO).await {
             Ok((revision, pointers)) => {
-                self.changes = Changes::after(&self.rest, &self.selection, revision, pointers).await;
+                self.changes = Changes::after(&self.rest, &self.caller, &self.selection, revision, pointers).await;
                 self.has_missed = true;
             }
             Err(_unreadable) => self.is_over = true,

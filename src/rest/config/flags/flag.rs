@@ -8,7 +8,6 @@
 //! either, the caller's own default applies. `$evaluators`, flagd's rules for several flags, are not supported: an item
 //! is complete by itself.
 
-use std::borrow::Cow;
 use std::cell::Cell;
 use std::collections::BTreeMap;
 
@@ -128,12 +127,12 @@ pub(crate) fn evaluate(key: &str, item: &Item, context: &mut Context) -> Result<
     let has_rule = !targeting.is_null() && targeting != json!({});
     let decided = if has_rule {
         let scope = context.of_flag(&key);
-        apply_rule(&targeting, scope).and_then(|decided| scope.count_work(&decided).map(|()| decided))
+        apply_rule(&targeting, scope).and_then(|decided| scope.copy(decided))
     } else {
-        Ok(Cow::Owned(Value::Null))
+        Ok(Value::Null)
     };
     let decided = decided.map_err(|error| fail("PARSE_ERROR", format!("targeting: {error}")))?;
-    let (variant, reason) = match decided.into_owned() {
+    let (variant, reason) = match decided {
         Value::Null if has_rule || default_variant.is_none() => (default_variant, "DEFAULT"),
         Value::Null => (default_variant, "STATIC"),
         Value::String(variant) => (Some(variant), "TARGETING_MATCH"),

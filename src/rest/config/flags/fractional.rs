@@ -21,11 +21,7 @@ const WEIGHTS_MAX: u64 = i32::MAX as u64;
 pub(crate) fn choose<'v>(operands: &'v [Value], scope: Scope<'v, '_>) -> RuleValue<'v> {
     let nothing = Ok(Cow::Owned(Value::Null));
     let (key, parts) = match operands {
-        [key, parts @ ..] if !key.is_array() => {
-            let key = apply_rule(key, scope)?;
-            scope.count_work(&key)?;
-            (key.into_owned(), parts)
-        }
+        [key, parts @ ..] if !key.is_array() => (scope.copy(apply_rule(key, scope)?)?, parts),
         parts => {
             scope.count_work(&scope.context["targetingKey"])?;
             (own_key(scope.context), parts)

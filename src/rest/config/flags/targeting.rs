@@ -8,6 +8,7 @@ use std::borrow::Cow;
 use std::cell::Cell;
 use std::cmp::Ordering;
 
+use recipes::{OBJECT_BYTES, VALUE_BYTES};
 use semver::Version;
 use serde_json::Value;
 
@@ -16,7 +17,7 @@ use crate::config::flags::fractional;
 /// Longest text that a rule may join, in bytes.
 const TEXT_BYTES_MAX: usize = 64 * 1024;
 
-/// Maximum work of all rules of a request, in values and bytes of text: a few milliseconds.
+/// Maximum work of all rules of a request, in values, bytes of text and bytes of copies: a few milliseconds.
 const WORK_MAX: usize = 4 * 1024 * 1024;
 
 /// The value of a part of a rule, or its mistake.
@@ -41,9 +42,23 @@ impl<'v, 'e> Scope<'v, 'e> {
     ///
     /// The limit of work is exceeded.
     pub(crate) fn count_work(self, value: &Value) -> Result<(), String> {
+        self.count(|| size(value, 1, 0))
+    }
+
+    /// Makes an own copy of `value`, and adds its memory to the work of the request.
+    ///
+    /// # Errors
+    ///
+    /// The limit of work is exceeded.
+    pub(crate) fn copy(self, value: Cow<'_, Value>) -> Result<Value, String> {
+        self.count(|| size(&value, VALUE_BYTES, OBJECT_BYTES))?;
+        Ok(value.into_owned())
+    }
+
+    fn count(self, measure: impl FnOnce() -> usize) -> Result<(), String> {
         // Measuring is work too, and each further flag of the request comes here.
         if self.work.get() <= WORK_MAX {
-            self.work.set(self.work.get() + size(value));
+            self.work.set(self.work.get() + measure());
         }
         if self.work.get() <= WORK_MAX {
             Ok(())
@@ -53,14 +68,18 @@ impl<'v, 'e> Scope<'v, 'e> {
     }
 }
 
-/// Values in a value, and bytes of their texts.
-fn size(value: &Value) -> usize {
-    match value {
-        Value::Null | Value::Bool(_) | Value::Number(_) => 1,
-        Value::String(text) => 1 + text.len(),
-        Value::Array(values) => 1 + values.iter().map(size).sum::<usize>(),
-        Value::Object(members) => 1 + members.iter().map(|(key, member)| key.len() + size(member)).sum::<usize>(),
-    }
+/// The bytes of all texts in a value, plus `of_value` for each value, plus `of_object` for each object.
+fn size(value: &Value, of_value: usize, of_object: usize) -> usize {
+    let of_part = |part| size(part, of_value, of_object);
+    let content = match value {
+        Value::Null | Value::Bool(_) | Value::Number(_) => 0,
+        Value::String(text) => text.len(),
+        Value::Array(values) => values.iter().map(of_part).sum(),
+        Value::Object(members) => {
+            of_object + members.iter().map(|(key, part)| key.len() + of_part(part)).sum::<usize>()
+        }
+    };
+    of_value + content
 }
 
 /// Evaluates `rule` in `scope`: the name of a variant, true or false, or null if the rule chooses nothing.
@@ -68,10 +87,7 @@ pub(crate) fn apply_rule<'v>(rule: &'v Value, scope: Scope<'v, '_>) -> RuleValue
     let operation = match rule {
         Value::Object(operation) => operation,
         Value::Array(parts) if parts.iter().any(|part| part.is_array() || part.is_object()) => {
-            let parts = parts.iter().map(|part| {
-                let part = apply_rule(part, scope)?;
-                scope.count_work(&part).map(|()| part.into_owned())
-            });
+            let parts = parts.iter().map(|part| scope.copy(apply_rule(part, scope)?));
             return parts.collect::<Result<_, _>>().map(Cow::Owned);
         }
         value => return Ok(Cow::Borrowed(value)),

@@ -19,6 +19,15 @@ fn rules_take_a_bounded_effort() {
     }
 }
 
+/// A small object needs a hundred times the memory of its text.
+#[test]
+fn a_copy_counts_with_its_memory() {
+    let context = json!({"x": vec![json!({"": {"": 0}}); 100]});
+    let copies = |count: usize| json!(vec![json!({"var": "x"}); count]);
+    assert!(apply_rule(&copies(2), &context).is_ok());
+    assert!(apply_rule(&copies(100), &context).is_err());
+}
+
 fn value_of(rule: &Value, context: &Value) -> Value {
     apply_rule(rule, context).unwrap_or_else(|error| panic!("{rule}: {error}")).into_owned()
 }

@@ -8,6 +8,8 @@ use model::Revision;
 use parking_lot::Mutex;
 use recipes::config::Content;
 
+use crate::config::shared::SharedValues;
+
 /// Maximum size of the cached releases in bytes.
 const CACHED_BYTES_MAX: usize = 64 * 1024 * 1024;
 
@@ -16,6 +18,8 @@ const CACHED_BYTES_MAX: usize = 64 * 1024 * 1024;
 #[derive(Debug, Default)]
 pub(crate) struct Releases {
     inner: Mutex<Cached>,
+    /// The releases that streams and requests hold, by key and revision. The cache may have dropped them.
+    pub(crate) held: SharedValues<(Bytes, Revision), Arc<Content>>,
 }
 
 #[derive(Debug, Default)]

@@ -3,15 +3,21 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use model::{Identity, KeyRange, RangeRequest};
+use bytes::Bytes;
+use model::{Identity, KeyRange, RangeRequest, Revision};
 use recipes::config::{Content, Item, about_key, release_key};
 
 use crate::config::item::{check_memory, size};
 use crate::config::layers::Selection;
 use crate::config::releases::metadata::ReleaseMetadata;
 use crate::config::set::ConfigSet;
+use crate::config::shared::Shared;
 use crate::problem::{Kind, Problem};
+use crate::rendering::render;
 use crate::state::Rest;
+
+/// Memory of a parsed release, and of each of its items, beside their texts.
+const ENTRY_BYTES: usize = 200;
 
 /// The release of a set with this number, if there is one.
 pub(crate) async fn find_release(
@@ -20,23 +26,38 @@ pub(crate) async fn find_release(
     set: &ConfigSet,
     version: u64,
 ) -> Result<Option<Arc<Content>>, Problem> {
-    let key = release_key(&set.prefix(), version);
+    let found = read_release(rest, caller, release_key(&set.prefix(), version)).await?;
+    Ok(found.map(|(_, release)| release))
+}
+
+/// The release in a key, with the revision that made it.
+async fn read_release(rest: &Rest, caller: &Identity, key: Bytes) -> Result<Option<(Revision, Arc<Content>)>, Problem> {
     // Reads the key without its value first, to see whether the cached release is still in the store.
     let single = || RangeRequest::new(KeyRange::Single(key.clone()));
     if let Some((made_at, release)) = rest.releases.get(&key) {
         let probe = RangeRequest { keys_only: true, serializable: true, ..single() };
         let probe = rest.handle.range(caller, probe).await.map_err(Problem::of_read)?;
         if probe.kvs.first().is_some_and(|kv| kv.mod_revision == made_at) {
-            return Ok(Some(release));
+            return Ok(Some((made_at, release)));
         }
     }
     let read = rest.handle.range(caller, single()).await.map_err(Problem::of_read)?;
+    let Some(kv) = read.kvs.first() else { return Ok(None) };
+    // After a change, many streams read the same release at once. Only the first one parses it.
+    if let Some(cached) = rest.releases.get(&key).filter(|(made_at, _)| *made_at == kv.mod_revision) {
+        return Ok(Some(cached));
+    }
     // Ignores values that another program wrote to this key.
-    let found = read.kvs.into_iter().next().and_then(|kv| Some((Content::read(&kv.value).map(Arc::new)?, kv)));
-    Ok(found.map(|(release, kv)| {
-        rest.releases.keep(key, kv.mod_revision, kv.value.len(), Arc::clone(&release));
-        release
-    }))
+    let Some(release) = render(kv.value.len(), || Content::read(&kv.value)).map(Arc::new) else { return Ok(None) };
+    rest.releases.keep(key, kv.mod_revision, memory_of(&release), Arc::clone(&release));
+    Ok(Some((kv.mod_revision, release)))
+}
+
+/// Estimates the memory of a parsed release in bytes.
+fn memory_of(release: &Content) -> usize {
+    let length = |text: &Option<String>| text.as_ref().map_or(0, String::len);
+    let entries: usize = release.items.values().map(|item| ENTRY_BYTES + length(&item.content_type)).sum();
+    ENTRY_BYTES + length(&release.schema) + entries + size(&release.items)
 }
 
 /// The release of a set with this number, or the problem that there is none.
@@ -79,12 +100,31 @@ pub(crate) async fn about(
     Ok(read.kvs.first().map(|kv| ReleaseMetadata::read(&kv.value)).unwrap_or_default())
 }
 
-/// The releases of a configuration's layers.
-#[derive(Clone, Debug)]
+/// The releases of a configuration's layers. Their memory counts for the user, as the keys that it follows.
+#[derive(Debug)]
 pub(crate) struct Effective {
     /// The release of each layer.
     pub(crate) versions: Vec<Option<u64>>,
-    releases: Vec<Option<Arc<Content>>>,
+    releases: Vec<Option<HeldRelease>>,
+}
+
+/// The release of a layer.
+#[derive(Debug)]
+struct HeldRelease {
+    made_at: Revision,
+    content: Shared<Arc<Content>>,
+}
+
+impl HeldRelease {
+    async fn read(rest: &Rest, caller: &Identity, key: Bytes) -> Result<Option<Self>, Problem> {
+        let Some((made_at, release)) = read_release(rest, caller, key.clone()).await? else { return Ok(None) };
+        let counted = async move {
+            let memory = rest.handle.reserve_followed(&caller.user, memory_of(&release)).map_err(Problem::of_read)?;
+            Ok((release, memory))
+        };
+        let content = rest.releases.held.get_or_make((key, made_at), counted).await?;
+        Ok(Some(Self { made_at, content }))
+    }
 }
 
 impl Effective {
@@ -98,27 +138,27 @@ impl Effective {
         let mut releases = Vec::with_capacity(versions.len());
         for (set, version) in selection.layers.iter().zip(&versions) {
             releases.push(match version {
-                Some(version) => find_release(rest, caller, set, *version).await?,
+                Some(version) => HeldRelease::read(rest, caller, release_key(&set.prefix(), *version)).await?,
                 None => None,
             });
         }
         Ok(Self { versions, releases })
     }
 
-    /// The versions and the addresses of the releases. While these exist, no other configuration has the same.
-    pub(crate) fn identity(&self) -> (&[Option<u64>], Vec<Option<*const Content>>) {
-        let address = |release: &Option<Arc<Content>>| release.as_ref().map(Arc::as_ptr);
-        (&self.versions, self.releases.iter().map(address).collect())
+    /// The versions of the releases, and the revisions that made them. They identify the items of the same layers.
+    pub(crate) fn identity(&self) -> (&[Option<u64>], Vec<Option<Revision>>) {
+        let made_at = |release: &Option<HeldRelease>| release.as_ref().map(|release| release.made_at);
+        (&self.versions, self.releases.iter().map(made_at).collect())
     }
 
     /// Size of the releases in bytes.
     pub(crate) fn size(&self) -> usize {
-        self.releases.iter().flatten().map(|release| size(&release.items)).sum()
+        self.releases.iter().flatten().map(|release| size(&release.content.items)).sum()
     }
 
     /// Refuses layers that together need too much memory in an answer.
     pub(crate) fn check_memory(&self) -> Result<(), Problem> {
-        check_memory(self.releases.iter().flatten().flat_map(|release| &release.items))
+        check_memory(self.releases.iter().flatten().flat_map(|release| &release.content.items))
     }
 
     /// Whether a layer has a release.
@@ -130,7 +170,7 @@ impl Effective {
     pub(crate) fn items(&self) -> BTreeMap<&str, (usize, &Item)> {
         let mut items = BTreeMap::new();
         for (layer, release) in self.releases.iter().enumerate() {
-            let below = release.iter().flat_map(|release| &release.items);
+            let below = release.iter().flat_map(|release| &release.content.items);
             items.extend(below.map(|(key, item)| (key.as_str(), (layer, item))));
         }
         items
@@ -142,10 +182,11 @@ mod tests {
     use super::*;
     use crate::config::item::Items;
 
-    fn release(items: &[(&str, &str)]) -> Arc<Content> {
+    fn release(items: &[(&str, &str)]) -> HeldRelease {
         let item = |value: &str| Item { value: value.to_owned().into(), content_type: None };
         let items: Items = items.iter().map(|(key, value)| ((*key).to_owned(), item(value))).collect();
-        Arc::new(Content { items, schema: None })
+        let counted = (Arc::new(Content { items, schema: None }), node::MemoryBudget::new(0).reservation());
+        HeldRelease { made_at: Revision::ZERO, content: Shared::alone(counted) }
     }
 
     #[test]

@@ -193,6 +193,23 @@ async fn a_slow_client_gets_the_newest_state_once() {
 }
 
 #[tokio::test]
+async fn releases_and_events_count_as_followed_keys() {
+    let member = Member::start().await;
+    let client = member.client;
+    publish(client, "prod", json!({"a": "1"})).await;
+    let mut events = watch(client, "", &[]).await;
+    events.expect("snapshot").await;
+    let all = member.handle().reserve_followed("", 1 << 30).expect("the user is below its limit");
+    client.get(SET).await.expect(200);
+    client.get(&format!("{SET}/events")).await.expect(429);
+    publish(client, "prod", json!({"a": "2"})).await;
+    assert_eq!(events.expect("problem").await.data["status"], 429);
+    drop(all);
+    assert_eq!(watch(client, "", &[]).await.expect("snapshot").await.data["version"], 2);
+    member.stop().await;
+}
+
+#[tokio::test]
 async fn lines_of_json_are_the_same_events() {
     let member = Member::start().await;
     let client = member.client;

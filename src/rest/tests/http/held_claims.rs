@@ -69,7 +69,7 @@ async fn a_question_about_a_past_claim_ends_no_later_one() {
     client.until_waiting("orders", 1).await;
     // Gives the waiting request time to start watching its claim.
     client.get(&format!("{waits}?wait=20ms")).await.expect(200);
-    handle.locks().wait_until_decided(&gone).await.unwrap();
+    handle.locks().wait_until_decided(&Identity::default(), &gone).await.unwrap();
     client.delete(&holds).await.expect(204);
     assert_eq!(joined(waiting).await.expect(201)["state"], "held");
     member.stop().await;

@@ -172,3 +172,26 @@ async fn a_lock_is_followed_through_its_holders_and_its_queue() {
     assert_eq!(again.expect("free").await.id, free.id);
     member.stop().await;
 }
+
+#[tokio::test]
+async fn a_stream_keeps_the_order_of_a_queue_that_is_longer_than_its_events() {
+    let member = Member::start().await;
+    let (client, handle) = (member.client, member.handle());
+    // Older keys come later in byte order.
+    let key = |nth: usize| Bytes::from(format!("/default/locks/long/{:x}", 0xfff - nth));
+    for nth in 0..130 {
+        handle.put(Identity::default(), PutRequest { key: key(nth), ..PutRequest::default() }).await.unwrap();
+    }
+    let mut events = client.events(Method::GET, "/v1/locks/long/events", &[]).await;
+    for nth in 0..5 {
+        let session = |nth: usize| format!("{:x}", 0xfff - nth);
+        let holder = events.expect("held").await.data["holder"]["session"].clone();
+        assert!(holder.as_str().unwrap().ends_with(&session(nth)), "{holder}");
+        let queue = events.expect("queue").await.data;
+        assert_eq!((&queue["waiting"], queue["queue"].as_array().unwrap().len()), (&json!(129 - nth), 100));
+        assert!(queue["queue"][99]["session"].as_str().unwrap().ends_with(&session(nth + 100)), "{queue}");
+        let first = model::DeleteRequest { range: model::KeyRange::Single(key(nth)), prev_kv: false };
+        handle.delete(Identity::default(), first).await.unwrap();
+    }
+    member.stop().await;
+}

@@ -4,7 +4,7 @@ use http::Method;
 use model::{Identity, Quota, SetQuota};
 use serde_json::{Value, json};
 
-use crate::support::{Client, Member, secured};
+use crate::support::{Client, Issuer, Member, secured};
 use crate::tenants::User;
 
 async fn set(client: Client, namespace: &str, quota: &Value) -> Value {
@@ -153,5 +153,24 @@ async fn refused_requests_of_others_do_not_use_up_a_quota() {
         }
     }
     User::of(&member, "alice").await.call(Method::PUT, "/v1/ns/alice/counters/a", count).await.expect(200);
+    member.stop().await;
+}
+
+/// A token that follows configurations may open sessions, so it has a right to write in the namespace.
+#[tokio::test]
+async fn refused_writes_and_waiting_reads_leave_a_quota_to_others() {
+    let issuer = Issuer::of("pay");
+    let member = secured(issuer.believed()).await;
+    let quota = Quota { writes_per_second: Some(1), waiters: Some(4), ..Quota::default() };
+    let change = SetQuota { namespace: "pay".into(), quota: Some(quota) };
+    member.handle().namespaces().set_quota(Identity::cluster(), change).await.expect("the cluster may");
+    let [follower, owner] = ["config:read", "sync:admin"].map(|scope| User::with(&member, issuer.token(scope, scope)));
+    let count = r#"{"value":1}"#;
+    for _ in 0..3 {
+        follower.call(Method::PUT, "/v1/counters/a", count).await.problem(403, "permission-denied");
+    }
+    owner.call(Method::PUT, "/v1/counters/a", count).await.expect(200);
+    let read = owner.call(Method::GET, "/v1/barriers/a?wait=0s", "").await;
+    assert_eq!(read.header("ratelimit-policy"), r#""waiters";q=3;qu="concurrent-requests""#);
     member.stop().await;
 }

@@ -240,6 +240,37 @@ async fn a_stream_neither_renews_nor_ends_a_session_that_its_client_has_lost() {
 }
 
 #[tokio::test]
+async fn the_stream_of_a_client_without_the_rights_does_not_keep_a_session() {
+    let (member, ..) = with_guest().await;
+    let (handle, owner) = (member.handle(), Identity::cluster());
+    let [lease, _] = two_leases(&member, &owner).await;
+    attach(&member, "/default/locks/l/1", lease).await;
+    let [own, other] = [owner, guest_of(&member)].map(|client| handle.sessions().disconnect_grace(client, lease, 0));
+    attach(&member, "/alice/locks/l/1", lease).await;
+    drop(own);
+    let deadline = Instant::now() + PATIENCE;
+    while handle.leases().info(lease).is_some() {
+        assert!(Instant::now() < deadline, "the session stays");
+        yield_now().await;
+    }
+    drop((other, handle));
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn the_stream_of_a_session_ends_when_its_client_may_only_read() {
+    let (member, svc, guest) = with_guest().await;
+    let opened = svc.call(Method::POST, "/v1/sessions", r#"{"ttl":"10m"}"#).await.expect(201);
+    let path = format!("/v1/sessions/{}/events", opened["id"].as_str().expect("an id"));
+    let mut events = member.client.events(Method::GET, &path, &[("authorization", guest.token.as_str())]).await;
+    events.expect("session").await;
+    change(&member, AuthCommand::UserGrantRole { user: "guest".to_owned(), role: "reader".to_owned() }).await;
+    change(&member, AuthCommand::UserRevokeRole { user: "guest".to_owned(), role: "svc".to_owned() }).await;
+    events.expect("auth-expired").await;
+    member.stop().await;
+}
+
+#[tokio::test]
 async fn a_deleted_user_takes_no_claim_of_a_foreign_session_with_it() {
     let (member, ..) = with_guest().await;
     let [first, second] = two_leases(&member, &Identity::cluster()).await;

@@ -14,7 +14,10 @@ async fn let_time_come(client: Client) {
     let mut record = client.get(RECORD).await.json();
     record["next_at_ms"] = 60_000.into();
     client.call(Method::PUT, RECORD, &[], record.to_string()).await.expect(200);
-    client.call(Method::PUT, TIMER, &[], r#"{"until_ms":60000}"#).await.expect(200);
+    client
+        .call(Method::PUT, TIMER, &[], json!({"until_ms": 60_000, "queue": record["queue"]}).to_string())
+        .await
+        .expect(200);
 }
 
 /// Returns when the schedule has run.

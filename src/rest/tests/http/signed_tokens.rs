@@ -89,3 +89,20 @@ async fn the_owner_of_a_claim_gets_no_signed_token_without_the_rights_to_its_key
     assert_eq!(reader.call(Method::GET, &path, "").await.expect(200).get("token_jws"), None);
     member.stop().await;
 }
+
+#[tokio::test]
+async fn readers_and_holders_of_permits_get_no_token_of_a_lock_with_the_same_name() {
+    let member = Member::start().await;
+    let client = member.client;
+    client.post("/v1/ns/-/locks/job/claims", r#"{"ttl":"1m"}"#).await.expect(201);
+    client.put("/v1/ns/-/semaphores/job", r#"{"limit":1}"#).await.expect(201);
+    for (kind, request, field, name) in [
+        ("semaphores", r#"{"ttl":"1m"}"#, "semaphore", "/-/semaphores/job"),
+        ("rw-locks", r#"{"ttl":"1m","mode":"shared"}"#, "rw_lock", "job"),
+    ] {
+        let held = client.post(&format!("/v1/ns/-/{kind}/job/claims"), request).await.expect(201);
+        let claims = verified(client, &held["token_jws"]).await;
+        assert_eq!((claims.get("lock"), &claims[field]), (None, &json!(name)));
+    }
+    member.stop().await;
+}

@@ -1,6 +1,7 @@
 //! Users of the cluster and the sessions of other tenants.
 
 use http::Method;
+use model::{Identity, LeaseId, ROOT};
 use serde_json::{Value, json};
 
 use crate::support::{Answer, Client, Issuer, Member, log_in, seconds, secured};
@@ -74,6 +75,55 @@ async fn a_session_is_used_renewed_followed_and_ended_by_its_tenant_alone() {
     member.stop().await;
 }
 
+#[tokio::test]
+async fn a_session_stays_ended_when_another_client_takes_its_id() {
+    let issuer = Issuer::of("default");
+    let member = secured(issuer.believed()).await;
+    let svc = User::of(&member, "svc").await;
+    let other = User::with(&member, issuer.token("other", "locks:acquire"));
+    let ttl = r#"{"ttl":"10m"}"#;
+    let claim_once = async || {
+        let headers =
+            [("authorization", svc.token.as_str()), ("content-type", "application/json"), ("idempotency-key", "once")];
+        member.client.ask(Method::POST, "/v1/locks/pay/claims", &headers, ttl).await
+    };
+    let id = claim_once().await.expect(201)["session"].as_str().expect("a session").to_owned();
+    let (session, claim) = (format!("/v1/sessions/{id}"), format!("/v1/locks/pay/claims/{id}"));
+    svc.call(Method::DELETE, &session, "").await.expect(204);
+    other.call(Method::PUT, &session, ttl).await.expect(201);
+    other.call(Method::PUT, &claim, "{}").await.expect(201);
+
+    claim_once().await.problem(409, "claim-lost");
+    svc.call(Method::PUT, &session, ttl).await.problem(409, "session-conflict");
+    for (method, path, document) in [
+        (Method::POST, format!("{session}/keepalive"), ""),
+        (Method::POST, format!("{session}/keepalive"), r#"{"ttl":"1h"}"#),
+        (Method::GET, format!("{session}/events"), ""),
+        (Method::PUT, claim.clone(), "{}"),
+        (Method::PUT, format!("/v1/groups/g/members/{id}"), "{}"),
+        (Method::PUT, format!("/v1/kv/%2Fdefault%2Fk?session={id}"), "1"),
+    ] {
+        svc.call(method, &path, document).await.problem(404, "session-not-found");
+    }
+    let batch = svc.call(Method::POST, "/v1/sessions:keepalive", &json!({"ids": [id]}).to_string()).await;
+    assert_eq!(batch.expect(200)["results"][0]["state"], "not-found");
+    // An error would end the stream in which a client of etcd renews its other leases too.
+    let (handle, lease) = (member.handle(), LeaseId::new(i64::from_str_radix(&id, 16).expect("an id")));
+    for name in ["svc", "alice", ROOT] {
+        let user = Identity::of_user(name.to_owned(), handle.auth().current().revision());
+        assert_eq!(handle.leases().keep_alive_for(&user, lease).await, Ok(None), "{name}");
+    }
+
+    other.call(Method::PUT, &session, ttl).await.expect(200);
+    other.call(Method::POST, &format!("{session}/keepalive"), "").await.expect(200);
+    svc.call(Method::GET, &session, "").await.expect(200);
+    svc.call(Method::DELETE, &claim, "").await.expect(204);
+    svc.call(Method::DELETE, &session, "").await.expect(204);
+    assert!(handle.leases().info(lease).is_none());
+    drop(handle);
+    member.stop().await;
+}
+
 /// Each request changes nothing when it is repeated, or changes nothing at all.
 #[tokio::test]
 async fn a_request_that_changes_nothing_needs_the_permission_too() {
@@ -124,5 +174,58 @@ async fn a_refusal_names_the_lock_that_the_caller_may_not_read() {
     assert!(detail.contains(needed), "{detail}");
     let refused = put(&issuer.token("a", "kv:write")).await.problem(403, "permission-denied");
     assert_eq!(refused["missing"], json!({"scope": "locks:read", "keys": "/default/locks/pay"}));
+    member.stop().await;
+}
+
+fn identity_of(member: &Member, name: &str) -> Identity {
+    Identity::of_user(name.to_owned(), member.handle().auth().current().revision())
+}
+
+#[tokio::test]
+async fn no_answer_depends_on_the_size_of_a_line_that_the_caller_may_not_read() {
+    let member = secured(None).await;
+    let alice = identity_of(&member, "alice");
+    let record = r#"{"keys":["/alice/locks/a/1","/default/locks/pay/1"]}"#;
+    for (key, value) in [("/alice/locks/a/1", ""), ("/alice/_meta/lock-sets/x/1", record)] {
+        let put = model::PutRequest { key: key.into(), value: value.into(), ..Default::default() };
+        member.handle().put(alice.clone(), put).await.expect("her own key");
+    }
+    let read = User::of(&member, "alice").await.call(Method::GET, "/v1/ns/alice/lock-sets/x/claims/1", "").await;
+    read.problem(403, "permission-denied");
+    // Too many slashes get the same refusal as too many keys.
+    for (namespace, is_checked) in [("alice", true), ("default", false)] {
+        let line = format!("/{namespace}/{}", "a/".repeat(30)).into();
+        assert_eq!(member.handle().locks().check_line(&alice, &line).is_err(), is_checked, "{namespace}");
+    }
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn a_client_without_the_rights_does_not_learn_whether_a_session_exists() {
+    let member = secured(None).await;
+    let (svc, alice) = (User::of(&member, "svc").await, User::of(&member, "alice").await);
+    svc.call(Method::PUT, "/v1/sessions/1f", r#"{"ttl":"10m"}"#).await.expect(201);
+    for path in ["/v1/sessions/1f", "/v1/sessions/2f", "/v1/ns/other/sessions/1f"] {
+        alice.call(Method::DELETE, path, "").await.problem(403, "permission-denied");
+    }
+    let (handle, lease) = (member.handle(), Some(LeaseId::new(0x1f)));
+    let opened =
+        handle.sessions().open(identity_of(&member, "alice"), lease, 60, "/default/_sessions/".into(), "".into()).await;
+    assert_eq!(opened.err(), Some(model::Rejection::PermissionDenied.into()));
+    drop(handle);
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn a_client_that_may_write_nothing_cannot_use_a_lease_without_an_owner() {
+    let member = secured(None).await;
+    let handle = member.handle();
+    let lease = handle.leases().grant(Identity::cluster(), LeaseId::NONE, 600).await.expect("a lease").1;
+    for (name, may) in [("nobody", false), ("reader", false), ("svc", true)] {
+        let user = identity_of(&member, name);
+        assert_eq!(handle.leases().keep_alive_for(&user, lease).await.is_ok(), may, "{name}");
+        assert_eq!(handle.leases().revoke(user, lease).await.is_ok(), may, "{name}");
+    }
+    drop(handle);
     member.stop().await;
 }

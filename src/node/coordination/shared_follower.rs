@@ -1,0 +1,219 @@
+//! One follower for all requests that wait for the same keys, such as the parties of a barrier.
+//!
+//! A task follows the keys, makes one summary of them, and wakes only the requests whose condition is true. So a change costs one step for each
+//! key and one for each request. The task ends with the last request.
+//!
+//! - The task takes all changes that are ready together. So a request can miss a revision, and its condition must stay true once it is.
+//! - The task reads with the rights of the member. Each request checks the rights of its own client.
+
+use std::any::Any;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use bytes::Bytes;
+use consensus::beside_other_tasks;
+use futures::FutureExt;
+use model::{Identity, KeyRange, Revision, Right, Rights};
+use tokio::sync::{mpsc, oneshot};
+use tokio::task::yield_now;
+use tokio::time::{Instant, sleep, sleep_until};
+
+use crate::coordination::client_wait::wait_for_clients;
+use crate::coordination::key_follower::{KeyFollower, Keys, KeysUpdate};
+use crate::error::{Error, Unavailable};
+use crate::handle::{Handle, KEYS_AT_ONCE};
+
+/// Maximum number of requests that the task has not taken yet. Further ones wait.
+const ARRIVALS_MAX: usize = 256;
+
+/// Maximum number of updates for one summary.
+const UPDATES_MAX: usize = 4096;
+
+/// Number of requests that the task examines before it lets other tasks run.
+const WAITERS_AT_ONCE: usize = 128;
+
+/// Shortest and longest pause after a summary. Between them, a pause takes as long as the work before it.
+const PAUSES: [Duration; 2] = [Duration::from_millis(1), Duration::from_millis(200)];
+
+/// Time between two requests for progress, while a request needs a newer revision.
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(5);
+
+/// A summary of keys, and the revision of the keys.
+pub(crate) type Summary<S> = (Revision, Arc<S>);
+
+/// The inbox of a task. The task ends when no request has it.
+struct Inbox<S>(mpsc::Sender<Waiter<S>>);
+
+/// A request that waits for a condition.
+struct Waiter<S> {
+    /// The oldest revision that it accepts.
+    since: Revision,
+    is_met: Box<dyn Fn(&S) -> bool + Send>,
+    answer: oneshot::Sender<Result<Summary<S>, Error>>,
+}
+
+/// The state of a task.
+struct SharedFollower<S> {
+    follower: KeyFollower,
+    arrivals: mpsc::Receiver<Waiter<S>>,
+    waiters: Vec<Waiter<S>>,
+    /// The newest revision that a request has needed.
+    needed: Revision,
+}
+
+impl Handle {
+    /// Waits until the summary of the keys with `prefix` meets a condition, at most for `wait`. Returns that summary, or the last one. It is never
+    /// older than `since`, which this member must have applied. All requests for one prefix must summarise in the same way.
+    ///
+    /// # Errors
+    ///
+    /// As [`KeyFollower::next_update`].
+    ///
+    /// # Cancel safety
+    ///
+    /// Nothing is lost when the future is dropped.
+    pub(crate) async fn wait_together<S: Send + Sync + 'static>(
+        &self,
+        caller: &Identity,
+        prefix: &Bytes,
+        since: Revision,
+        wait: Duration,
+        summarise: impl Fn(&Keys) -> S + Send + 'static,
+        is_met: impl Fn(&S) -> bool + Send + 'static,
+    ) -> Result<Summary<S>, Error> {
+        let (range, deadline) = (KeyRange::prefix(prefix.clone()), Instant::now() + wait);
+        let waited = async {
+            // On the heap, because many requests wait.
+            let inbox = Box::pin(self.inbox(caller, prefix, summarise)).await?;
+            match wait_for_clients(deadline, inbox.wait(since, is_met)).await {
+                Ok(summary) => summary,
+                Err(_elapsed) => inbox.wait(since, |_| true).await,
+            }
+        };
+        let may_read = |rights: &Rights| rights.may(Right::Read, &range);
+        self.auth().watch_permission(caller).during(may_read, waited).await?
+    }
+
+    /// Finds the task of a prefix, or starts it. The first read counts towards the limits of `caller`.
+    async fn inbox<S: Send + Sync + 'static>(
+        &self,
+        caller: &Identity,
+        prefix: &Bytes,
+        summarise: impl Fn(&Keys) -> S + Send + 'static,
+    ) -> Result<Arc<Inbox<S>>, Error> {
+        let followed = &self.inner().followed_keys;
+        if let Some(inbox) = followed.shared(prefix) {
+            return Ok(inbox);
+        }
+        let _turn = followed.turn_to_share(prefix).await;
+        if let Some(inbox) = followed.shared(prefix) {
+            return Ok(inbox);
+        }
+        let follower = self.follow_keys(caller, KeyRange::prefix(prefix.clone())).await?.for_member()?;
+        let (sender, arrivals) = mpsc::channel(ARRIVALS_MAX);
+        let inbox = Arc::new(Inbox(sender));
+        let entry: Weak<dyn Any + Send + Sync> = Arc::<Inbox<S>>::downgrade(&inbox);
+        followed.share(prefix.clone(), Weak::clone(&entry));
+        let (member, prefix) = (self.plain(), prefix.clone());
+        let mut task = SharedFollower { follower, arrivals, waiters: Vec::new(), needed: Revision::ZERO };
+        tokio::spawn(async move {
+            let ended = task.run(summarise).await;
+            member.inner().followed_keys.unshare(&prefix, &entry);
+            if let Err(error) = ended {
+                task.refuse_all(&error).await;
+            }
+        });
+        Ok(inbox)
+    }
+}
+
+impl<S: Send + Sync> Inbox<S> {
+    async fn wait(&self, since: Revision, is_met: impl Fn(&S) -> bool + Send + 'static) -> Result<Summary<S>, Error> {
+        let (answer, answered) = oneshot::channel();
+        let waiter = Waiter { since, is_met: Box::new(is_met), answer };
+        self.0.send(waiter).await.map_err(|_ended| Unavailable::Stopped)?;
+        answered.await.map_err(|_ended| Unavailable::Stopped)?
+    }
+}
+
+impl<S: Send + Sync> SharedFollower<S> {
+    /// Serves requests until none is left.
+    async fn run(&mut self, summarise: impl Fn(&Keys) -> S + Send) -> Result<(), Error> {
+        let mut unchanged = None;
+        loop {
+            let (begun, keys) = (Instant::now(), self.follower.keys());
+            let of_keys = unchanged.take().unwrap_or_else(|| {
+                Arc::new(if keys.len() > KEYS_AT_ONCE {
+                    beside_other_tasks(|| summarise(keys))
+                } else {
+                    summarise(keys)
+                })
+            });
+            let summary = (keys.revision(), of_keys);
+            for (number, waiter) in (1..).zip(std::mem::take(&mut self.waiters)) {
+                self.answer_or_keep(waiter, &summary);
+                if usize::is_multiple_of(number, WAITERS_AT_ONCE) {
+                    yield_now().await;
+                }
+            }
+            let (work, [shortest, longest]) = (begun.elapsed(), PAUSES);
+            if work >= shortest {
+                sleep(work.min(longest)).await;
+            }
+            let Some(first) = self.serve_until_update(&summary).await? else { return Ok(()) };
+            let mut has_changed = first != KeysUpdate::Unchanged;
+            for _ in 1..UPDATES_MAX {
+                let Some(update) = self.follower.next_update().now_or_never() else { break };
+                has_changed |= update? != KeysUpdate::Unchanged;
+            }
+            unchanged = (!has_changed).then_some(summary.1);
+        }
+    }
+
+    /// Takes new requests until the next update. Returns `None` if no request is left.
+    async fn serve_until_update(&mut self, summary: &Summary<S>) -> Result<Option<KeysUpdate>, Error> {
+        let mut ask_at = Instant::now();
+        // Nothing may interrupt a read of all keys, because it would begin again.
+        while !self.follower.must_reload() {
+            tokio::select! {
+                biased;
+                arrival = self.arrivals.recv() => {
+                    let Some(waiter) = arrival else { return Ok(None) };
+                    self.needed = self.needed.max(waiter.since);
+                    if self.waiters.len() == self.waiters.capacity() {
+                        self.waiters.retain(|waiter| !waiter.answer.is_closed());
+                        self.waiters.reserve(self.waiters.len());
+                    }
+                    self.answer_or_keep(waiter, summary);
+                }
+                update = self.follower.next_update() => return update.map(Some),
+                () = sleep_until(ask_at), if self.needed > summary.0 => {
+                    // The task must not wait for the hub here, because the hub can wait for the task.
+                    self.follower.ask_for_progress().now_or_never();
+                    ask_at = Instant::now() + PROGRESS_INTERVAL;
+                }
+            }
+        }
+        self.follower.next_update().await.map(Some)
+    }
+
+    fn answer_or_keep(&mut self, waiter: Waiter<S>, summary: &Summary<S>) {
+        if summary.0 >= waiter.since && (waiter.is_met)(&summary.1) {
+            // The request may have ended.
+            let _ = waiter.answer.send(Ok(summary.clone()));
+        } else if !waiter.answer.is_closed() {
+            self.waiters.push(waiter);
+        }
+    }
+
+    async fn refuse_all(mut self, error: &Error) {
+        self.arrivals.close();
+        while let Some(waiter) = self.arrivals.recv().await {
+            self.waiters.push(waiter);
+        }
+        for waiter in self.waiters {
+            // The request may have ended.
+            let _ = waiter.answer.send(Err(error.clone()));
+        }
+    }
+}

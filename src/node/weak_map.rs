@@ -1,0 +1,63 @@
+//! A map whose values exist only while they are in use, such as the share of each active user.
+
+use std::borrow::Borrow;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Weak};
+
+use parking_lot::Mutex;
+
+/// Shared values by key. Memory is bounded by twice the largest number of values that were in use together.
+#[derive(Debug)]
+pub struct WeakMap<K, V>(Mutex<Entries<K, V>>);
+
+#[derive(Debug)]
+struct Entries<K, V> {
+    values: BTreeMap<K, Weak<V>>,
+    /// Number of entries at which the unused ones are removed.
+    sweep_at: usize,
+}
+
+impl<K, V> Default for WeakMap<K, V> {
+    fn default() -> Self {
+        Self(Mutex::new(Entries { values: BTreeMap::new(), sweep_at: 0 }))
+    }
+}
+
+impl<K: Ord, V> WeakMap<K, V> {
+    /// Returns the value of a key. Calls `create` if the key has no value that is in use.
+    pub fn get_or_create<Q>(&self, key: &Q, create: impl FnOnce() -> Arc<V>) -> Arc<V>
+    where
+        K: Borrow<Q>,
+        Q: Ord + ToOwned<Owned = K> + ?Sized,
+    {
+        let Entries { values, sweep_at } = &mut *self.0.lock();
+        if let Some(value) = values.get(key).and_then(Weak::upgrade) {
+            return value;
+        }
+        if values.len() >= *sweep_at {
+            values.retain(|_, value| value.strong_count() > 0);
+            *sweep_at = 2 * values.len();
+        }
+        let value = create();
+        values.insert(key.to_owned(), Arc::downgrade(&value));
+        value
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_value_stays_only_while_it_is_in_use() {
+        let map = WeakMap::<u32, u32>::default();
+        let kept = map.get_or_create(&0, || Arc::new(7));
+        for key in 1..100 {
+            drop(map.get_or_create(&key, Arc::default));
+        }
+        assert!(map.0.lock().values.len() <= 2);
+        assert_eq!(*map.get_or_create(&0, Arc::default), 7);
+        drop(kept);
+        assert_eq!(*map.get_or_create(&0, Arc::default), 0);
+    }
+}

@@ -1,0 +1,84 @@
+//! Large values that many streams and requests need at the same time, such as releases and events.
+//!
+//! They share one copy. Its memory counts for the user that made it, until the last of them drops it.
+
+use std::ops::Deref;
+use std::sync::Arc;
+
+use node::{MemoryReservation, WeakMap};
+use tokio::sync::OnceCell;
+
+use crate::problem::Problem;
+
+/// A value with the reservation of its memory.
+pub(crate) type Counted<T> = (T, MemoryReservation);
+
+/// A value whose memory counts until its last holder drops it.
+#[derive(Debug)]
+pub(crate) struct Shared<T>(Arc<OnceCell<Counted<T>>>);
+
+/// The values that have a holder. A key names everything on which its value depends.
+#[derive(Debug)]
+pub(crate) struct SharedValues<K, T>(WeakMap<K, OnceCell<Counted<T>>>);
+
+impl<T> Shared<T> {
+    /// A value that no other stream can find.
+    pub(crate) fn alone(value: Counted<T>) -> Self {
+        Self(Arc::new(OnceCell::from(value)))
+    }
+}
+
+impl<T> Deref for Shared<T> {
+    type Target = T;
+
+    fn deref(&self) -> &T {
+        &self.0.get().expect("a value is made before it is shared").0
+    }
+}
+
+impl<K, T> Default for SharedValues<K, T> {
+    fn default() -> Self {
+        Self(WeakMap::default())
+    }
+}
+
+impl<K: Ord + Clone, T> SharedValues<K, T> {
+    /// Returns the value of a key. Runs `make` only if the value has no holder.
+    pub(crate) async fn get_or_make(
+        &self,
+        key: K,
+        make: impl Future<Output = Result<Counted<T>, Problem>>,
+    ) -> Result<Shared<T>, Problem> {
+        let cell = self.0.get_or_create(&key, Arc::default);
+        cell.get_or_try_init(|| make).await?;
+        Ok(Shared(cell))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::future::join;
+    use node::MemoryBudget;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_value_is_made_once_and_counts_until_its_last_holder_drops_it() {
+        let (values, budget) = (SharedValues::default(), MemoryBudget::new(0));
+        let get = |value: u8| {
+            let mut memory = budget.reservation();
+            values.get_or_make("a", async move {
+                tokio::task::yield_now().await;
+                memory.grow(1).expect("no other value counts");
+                Ok((value, memory))
+            })
+        };
+        let (first, second) = join(get(1), get(2)).await;
+        let (first, second, later) = (first.unwrap(), second.unwrap(), get(3).await.unwrap());
+        assert_eq!((*first, *second, *later), (1, 1, 1));
+        drop((first, second));
+        assert!(budget.reservation().grow(0).is_err());
+        drop(later);
+        assert_eq!(*get(4).await.unwrap(), 4);
+    }
+}
