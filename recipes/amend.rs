@@ -85,6 +85,9 @@ impl Amend {
     pub(crate) fn apply<L: Ledger>(&self, ledger: &mut L) -> Result<AmendOutcome, L::Fault> {
         let Some(kv) = ledger.get(&self.record)? else { return Ok(AmendOutcome::NotHeld) };
         ledger.permit_claim(&kv.key, || kv.lease.is_some())?;
+        if ledger.is_foreign(kv.lease) {
+            return Ok(AmendOutcome::NotHeld);
+        }
         let mut record = ClaimRecord::of(&kv);
         let token = token_of(&kv, &record, ledger)?;
         if self.token.is_some_and(|meant| meant != token) {

@@ -16,7 +16,7 @@ use crate::{Amend, Amendment, GiveUp, GiveUpExtent, SetLimit};
 /// Number of sessions. It is small, so that they compete for the same locks.
 const SESSIONS: i64 = 5;
 
-const RW: &str = "rw/";
+const RW: &str = "/n/rw/";
 const LIMIT: &str = "limit";
 
 #[derive(Clone, Debug)]
@@ -36,25 +36,25 @@ fn mutex(prefix: &'static str) -> Place {
 }
 
 fn permits(permits: u32) -> Place {
-    Place::Permits { prefix: "s/".into(), limit: LIMIT.into(), permits }
+    Place::Permits { prefix: "/n/s/".into(), limit: LIMIT.into(), permits }
 }
 
 fn places() -> impl Strategy<Value = Vec<Place>> {
     prop_oneof![
-        2 => Just(vec![mutex("a/")]),
+        2 => Just(vec![mutex("/n/a/")]),
         3 => Just(vec![Place::Writer { prefix: RW.into() }]),
         4 => Just(vec![Place::Reader { prefix: RW.into() }]),
         4 => (1..4_u32).prop_map(|count| vec![permits(count)]),
-        2 => Just(vec![mutex("a/"), mutex("b/")]),
-        1 => Just(vec![mutex("b/"), permits(1)]),
+        2 => Just(vec![mutex("/n/a/"), mutex("/n/b/")]),
+        1 => Just(vec![mutex("/n/b/"), permits(1)]),
     ]
 }
 
 fn record_of(places: &[Place], id: i64) -> Option<Bytes> {
     match places {
         [Place::Mutex { .. } | Place::Permits { .. }] => None,
-        [Place::Writer { .. } | Place::Reader { .. }] => Some(format!("/-/_meta/rw/{id:x}").into()),
-        _ => Some(format!("/-/_meta/set/{id:x}").into()),
+        [Place::Writer { .. } | Place::Reader { .. }] => Some(format!("/n/_meta/rw/{id:x}").into()),
+        _ => Some(format!("/n/_meta/set/{id:x}").into()),
     }
 }
 
@@ -125,11 +125,11 @@ impl Twins {
             Step::Amend(id, down) => {
                 let prefix = Bytes::from(RW);
                 let change = if down { Amendment::Downgrade(prefix) } else { Amendment::Upgrade(prefix) };
-                let amend = Amend { record: format!("/-/_meta/rw/{id:x}").into(), token: None, change };
+                let amend = Amend { record: format!("/n/_meta/rw/{id:x}").into(), token: None, change };
                 self.both(|store| drop(store.run(amend.clone())));
             }
             Step::Limit(limit) => {
-                let set = SetLimit { prefix: "s/".into(), key: LIMIT.into(), limit };
+                let set = SetLimit { prefix: "/n/s/".into(), key: LIMIT.into(), limit };
                 self.both(|store| {
                     store.run(set.clone());
                 });
@@ -151,7 +151,7 @@ impl Twins {
 
     /// Checks counts and statuses against a scan. No holder loses its claim through another session's step.
     fn check(&mut self) {
-        let lines = [mutex("a/"), mutex("b/"), Place::Writer { prefix: RW.into() }, permits(1)];
+        let lines = [mutex("/n/a/"), mutex("/n/b/"), Place::Writer { prefix: RW.into() }, permits(1)];
         for (at, line) in lines.iter().enumerate() {
             let holders = plain_claims::holders(&self.twin, line);
             let Ok(claim_counts) = line.claim_counts(&mut self.store);
@@ -163,9 +163,9 @@ impl Twins {
                 assert!(!is_there || now.contains(&before), "{before:?} has lost its claim");
             }
         }
-        let writers = self.held[&2].iter().filter(|(key, _)| key.starts_with(b"rw/write/")).count();
+        let writers = self.held[&2].iter().filter(|(key, _)| key.starts_with(b"/n/rw/write/")).count();
         assert!(writers <= 1, "two writers hold");
-        let shares = self.twin.range(&KeyRange::prefix("rw/shared/".into())).count() > 0;
+        let shares = self.twin.range(&KeyRange::prefix("/n/rw/shared/".into())).count() > 0;
         assert!(writers == 0 || shares || self.held[&2].len() == 1, "a writer is not alone");
     }
 }

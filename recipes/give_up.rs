@@ -156,11 +156,12 @@ impl GiveUp {
             }
         }
         let (keys, ends_session) = (keys_of(&kv, &record, ledger)?, ledger.ends_with(kv.lease, &kv.key));
-        keys.iter().try_for_each(|key| ledger.delete(key))?;
+        // A notice reads, so it comes before the deletions.
         match &self.extent {
             GiveUpExtent::Broken(notice) if !ends_session => notice.write(kv.lease, ledger)?,
             _ => {}
         }
+        keys.iter().try_for_each(|key| ledger.delete(key))?;
         Ok(GiveUpOutcome::Gone { token })
     }
 }

@@ -35,6 +35,13 @@ pub struct Contender {
 }
 
 impl Contender {
+    /// The contender of a key.
+    #[must_use]
+    pub fn of(kv: &KeyValue) -> Self {
+        let (key, weight, priority) = (Bytes::copy_from_slice(&kv.key), weight_of(&kv.value), priority_of(kv));
+        Self { create_revision: kv.create_revision, key, weight, priority }
+    }
+
     fn place(&self) -> (Revision, &[u8]) {
         (self.create_revision, &self.key)
     }
@@ -220,6 +227,18 @@ impl Queue {
             self.blocks.remove(index + 1);
             self.weights[index] += self.weights.remove(index + 1);
         }
+    }
+}
+
+/// Builds a queue from contenders with different keys, in any order. One sort is faster than a search for each place.
+impl From<Vec<Contender>> for Queue {
+    fn from(mut contenders: Vec<Contender>) -> Self {
+        contenders.sort_unstable();
+        let mut queue = Self::default();
+        for contender in contenders {
+            queue.push(contender);
+        }
+        queue
     }
 }
 

@@ -177,3 +177,16 @@ fn a_contender_does_not_hold_the_log_entry_it_came_in() {
     queue.insert(revision(1), &entry.slice(..4), 1);
     assert!(entry.is_unique());
 }
+
+#[test]
+fn a_queue_is_built_from_contenders_in_any_order() {
+    let of = |at: usize| Contender {
+        create_revision: revision(at % 7),
+        key: format!("{at}").into(),
+        weight: 2,
+        priority: None,
+    };
+    let queue = Queue::from((0..3 * BLOCK + 1).map(of).collect::<Vec<_>>());
+    check(&queue);
+    assert_eq!(queue.len(), 3 * BLOCK + 1);
+}

@@ -11,8 +11,11 @@ use super::numbers;
 use crate::Ledger;
 use crate::invalid::{Invalid, check_key};
 
-/// Maximum initial count of a latch: all its parties are deleted in one revision.
+/// Maximum initial count of a latch.
 pub const LATCH_COUNT_MAX: u32 = 65_536;
+
+/// Maximum number of parties that one command deletes. With the longest names, they fit into the budget of each user.
+pub(super) const PARTIES_AT_ONCE: usize = 4096;
 
 /// Creates a latch, if it does not exist.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -70,6 +73,8 @@ pub enum LatchOutcome {
     },
     /// The latch does not exist.
     Missing,
+    /// The latch does not exist, but some of its parties remain. Repeat the command: it deletes more of them.
+    PartiesRemain,
 }
 
 /// The remaining and the initial count in the value of a latch's key; `None` for foreign values.
@@ -95,11 +100,13 @@ fn status<L: Ledger>(ledger: &L, key: &Bytes) -> Result<Option<(KeyValue, u64, u
     Ok(remaining(&kv.value).map(|(remaining, count)| (kv, remaining, count)))
 }
 
-/// The parties that counted, the oldest first. Only another client can have written more keys than a latch has parties.
-fn parties<L: Ledger>(ledger: &L, prefix: &Bytes) -> Result<Vec<KeyValue>, L::Fault> {
-    let mut parties = ledger.read(&KeyRange::prefix(prefix.clone()), LATCH_COUNT_MAX as usize)?;
+/// The parties that one command deletes, the oldest first, and whether there are more.
+fn parties<L: Ledger>(ledger: &L, prefix: &Bytes) -> Result<(Vec<KeyValue>, bool), L::Fault> {
+    let mut parties = ledger.read(&KeyRange::prefix(prefix.clone()), PARTIES_AT_ONCE + 1)?;
+    let has_more = parties.len() > PARTIES_AT_ONCE;
+    parties.truncate(PARTIES_AT_ONCE);
     parties.sort_by_key(|party| party.create_revision);
-    Ok(parties)
+    Ok((parties, has_more))
 }
 
 impl SetLatch {
@@ -119,11 +126,16 @@ impl SetLatch {
             Some((_, _, began)) => return Ok(LatchOutcome::Mismatch { count: began }),
             None => {}
         }
-        // These parties belong to a latch whose key another client has deleted.
-        let counted = parties(ledger, &self.parties)?;
-        ledger.put(self.key.clone(), numbers::write([count, count]), LeaseId::NONE)?;
+        // These parties belong to an earlier latch.
+        let (counted, has_more) = parties(ledger, &self.parties)?;
+        let outcome = if has_more {
+            LatchOutcome::PartiesRemain
+        } else {
+            ledger.put(self.key.clone(), numbers::write([count, count]), LeaseId::NONE)?;
+            LatchOutcome::Counted { remaining: count, count, is_changed: true }
+        };
         counted.iter().try_for_each(|party| ledger.delete(&party.key))?;
-        Ok(LatchOutcome::Counted { remaining: count, count, is_changed: true })
+        Ok(outcome)
     }
 }
 
@@ -163,11 +175,11 @@ impl DropLatch {
 
     pub(crate) fn apply<L: Ledger>(&self, ledger: &mut L) -> Result<LatchOutcome, L::Fault> {
         let is_there = ledger.get(&self.key)?.is_some();
-        let counted = parties(ledger, &self.parties)?;
+        let (counted, has_more) = parties(ledger, &self.parties)?;
         if is_there {
             ledger.delete(&self.key)?;
         }
         counted.iter().try_for_each(|party| ledger.delete(&party.key))?;
-        Ok(LatchOutcome::Missing)
+        Ok(if has_more { LatchOutcome::PartiesRemain } else { LatchOutcome::Missing })
     }
 }

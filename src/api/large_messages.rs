@@ -7,6 +7,7 @@
 //! polled, and would keep its turn.
 //!
 //! Small messages go to tonic. If they are compressed or translated afterwards, they count in the pace of their user too.
+//! So does each message that wakes the stream of an authenticated user.
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
@@ -29,7 +30,7 @@ use tonic::{Extensions, Response, Status};
 
 use crate::connection::response_memory::{LargeShare, ResponseMemory};
 use crate::gateway::JsonLines;
-use crate::user_pace::{Pace, Paces};
+use crate::user_pace::{Pace, Paces, WAKE_WORK};
 
 /// Size in bytes from which a message of a stream is large.
 const LARGE_BYTES: usize = 32 * 1024;
@@ -57,6 +58,8 @@ pub(crate) struct LargeMessages(Arc<Shared>);
 struct Shared {
     memory: ResponseMemory,
     user: Mutex<User>,
+    /// Whether the user is authenticated.
+    has_name: AtomicBool,
     compression: Option<CompressionEncoding>,
     /// The translation, if the stream is one of the gateway.
     json: Option<JsonLines>,
@@ -90,6 +93,7 @@ impl LargeMessages {
         let memory = extensions.get::<ResponseMemory>().cloned().unwrap_or_default();
         Self(Arc::new(Shared {
             user: Mutex::new(User { pace: paces.of(""), share: memory.share_of("") }),
+            has_name: AtomicBool::new(false),
             memory,
             compression,
             json: extensions.get::<JsonLines>().cloned(),
@@ -100,6 +104,7 @@ impl LargeMessages {
 
     /// Sets the user of a stream that has identified it.
     pub(crate) fn set_user(&self, paces: &Paces, user: &str) {
+        self.0.has_name.store(!user.is_empty(), Ordering::Relaxed);
         let user = User { pace: paces.of(user), share: self.0.memory.share_of(user) };
         *self.0.user.lock() = user;
     }
@@ -118,8 +123,13 @@ impl LargeMessages {
             || events.iter().map(|event| size(&event.kv) + previous(event)).sum::<usize>() >= LARGE_BYTES
     }
 
-    /// Whether small messages are compressed or translated, and so have to [wait for their pace](Self::pace_small).
-    pub(crate) fn are_small_costly(&self) -> bool {
+    /// Whether a small message has to [wait for its pace](Self::pace_small). `has_waited`: the message has woken its stream.
+    pub(crate) fn is_small_paced(&self, has_waited: bool) -> bool {
+        self.are_small_costly() || (has_waited && self.0.has_name.load(Ordering::Relaxed))
+    }
+
+    /// Whether small messages are compressed or translated.
+    fn are_small_costly(&self) -> bool {
         self.0.compression.is_some() || self.are_json()
     }
 
@@ -127,7 +137,8 @@ impl LargeMessages {
     pub(crate) async fn pace_small(&self, bytes: usize) {
         let pace = Arc::clone(&self.0.user.lock().pace);
         let kib = u32::try_from(bytes / 1024).expect("a small message");
-        pace.announce(MESSAGE_WORK + KIB_WORK * kib).await;
+        let work = if self.are_small_costly() { MESSAGE_WORK + KIB_WORK * kib } else { WAKE_WORK };
+        pace.announce_for_stream(work).await;
     }
 
     /// Whether the messages become lines of JSON instead of frames of gRPC.

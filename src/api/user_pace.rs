@@ -19,6 +19,7 @@ use node::{WeakMap, beside_other_tasks};
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{Instant, sleep};
+use tokio_util::task::AbortOnDropHandle;
 
 /// Duration of the work between two pauses.
 const SLICE: Duration = Duration::from_millis(20);
@@ -31,6 +32,9 @@ const COSTLY_BYTES: u64 = 16 * 1024;
 
 /// Work for each KiB that a connection sends. The system may have to provide new memory for it.
 const SENT_KIB_WORK: Duration = Duration::from_micros(4);
+
+/// Work for waking a request or a stream, and for sending its small answer.
+pub(crate) const WAKE_WORK: Duration = Duration::from_micros(50);
 
 /// Time after its start in which a stream reads its snapshot or the history. Later steps are short, and too many to move each to another thread.
 const STREAM_START: Duration = Duration::from_secs(1);
@@ -60,6 +64,19 @@ impl Paces {
             let work = Mutex::new((Duration::ZERO, Instant::now()));
             Arc::new(Pace { work, pause: Semaphore::new(1), large: Semaphore::new(1), has_name: !user.is_empty() })
         })
+    }
+
+    /// Runs a write that waits for other clients, such as a claim. Its steps are short, but one write can end thousands of such waits.
+    /// Without authentication it has no pace.
+    pub async fn run_waiting<T>(&self, user: &str, request: impl Future<Output = T>) -> T {
+        if user.is_empty() {
+            return request.await;
+        }
+        let pace = self.of(user);
+        // On the heap, because each request has this future.
+        let answer = Box::pin(pace.drive(request, || false)).await;
+        pace.count_ahead(WAKE_WORK);
+        answer
     }
 }
 
@@ -93,10 +110,25 @@ impl Pace {
     }
 
     /// Waits for a pause that is due, and counts work that follows where it cannot be measured.
-    pub(crate) async fn announce(&self, work: Duration) {
+    async fn announce(&self, work: Duration) {
         if self.pause_due().is_some() {
             drop(self.turn().await);
         }
+        self.count_ahead(work);
+    }
+
+    /// Announces work of a gRPC stream. A separate task waits for the pause, because the stream of a client that does not read is not polled, and
+    /// would keep the turn.
+    pub(crate) async fn announce_for_stream(self: Arc<Self>, work: Duration) {
+        if self.pause_due().is_none() {
+            return self.count_ahead(work);
+        }
+        // The task fails only when the runtime stops.
+        _ = AbortOnDropHandle::new(tokio::spawn(async move { self.announce(work).await })).await;
+    }
+
+    /// Adds work that begins now.
+    fn count_ahead(&self, work: Duration) {
         let now = Instant::now();
         self.count(now, now + work);
     }
@@ -209,6 +241,25 @@ mod tests {
             Response::default()
         };
         tokio::spawn(async { Paces::default().of("tenant").run(request).await }).await.unwrap();
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_stream_that_is_not_polled_keeps_no_turn() {
+        let pace = Paces::default().of("busy");
+        pace.count_ahead(SLICE);
+        let mut unread = Box::pin(Arc::clone(&pace).announce_for_stream(WAKE_WORK));
+        assert!((&mut unread).now_or_never().is_none());
+        tokio::time::timeout(Duration::from_secs(60), pace.drive(async {}, || true)).await.expect("a turn");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn many_waits_of_an_authenticated_user_end_with_pauses() {
+        for user in ["", "busy"] {
+            let (paces, begun) = (Paces::default(), Instant::now());
+            let _in_use = paces.of(user);
+            futures::future::join_all((0..1000).map(|_| paces.run_waiting(user, async {}))).await;
+            assert_eq!(begun.elapsed().is_zero(), user.is_empty());
+        }
     }
 
     #[tokio::test(start_paused = true)]

@@ -15,10 +15,10 @@ use tokio::sync::Notify;
 
 use crate::hub_waker::HubWaker;
 use crate::message::WatchMessage;
+use crate::reader_id::ReaderId;
 use crate::request::Request;
 use crate::scanned_memory::ScanningStream;
 use crate::slab::Key;
-use crate::stream::ReaderId;
 use crate::watcher::Stream;
 
 /// Maximum number of requests of one stream that wait for the hub.

@@ -7,8 +7,8 @@ use std::ops::Bound;
 
 use model::Revision;
 
+use crate::reader_id::ReaderId;
 use crate::slab::Key;
-use crate::stream::ReaderId;
 use crate::watcher::{WaitingWatchers, Watcher};
 
 /// A watcher with its first revision that was not delivered.

@@ -9,7 +9,7 @@ use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
 
-use crate::stream::ReaderId;
+use crate::reader_id::ReaderId;
 
 /// Size in bytes from which on a reader gets no further events from the history.
 const BYTES_MAX: usize = if cfg!(test) { 100_000 } else { 256 * 1024 * 1024 };

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use crate::counters::Counters;
 use crate::message::WatchMessage;
 use crate::queue::StreamQueue;
+use crate::reader_id::ReaderId;
 use crate::request::{Request, WatchRequest};
 
 /// A set of watchers that share one bounded queue of messages. Dropping it removes them.
@@ -16,27 +17,6 @@ use crate::request::{Request, WatchRequest};
 pub struct WatchStream {
     queue: Arc<StreamQueue>,
     counters: Arc<Counters>,
-}
-
-/// The client that reads a stream.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct ReaderId {
-    user: Arc<str>,
-    address: Option<u64>,
-}
-
-impl ReaderId {
-    /// A user at any address. The name is empty without authentication.
-    #[must_use]
-    pub fn of_user(user: &str) -> Self {
-        Self { user: user.into(), address: None }
-    }
-
-    /// The same user at one address. The caller numbers the addresses.
-    #[must_use]
-    pub fn at_address(self, number: u64) -> Self {
-        Self { address: Some(number), ..self }
-    }
 }
 
 impl WatchStream {

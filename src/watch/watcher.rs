@@ -7,9 +7,9 @@ use model::{Change, EventKind, KeyRange, Revision};
 
 use crate::message::Selection;
 use crate::queue::StreamQueue;
+use crate::reader_id::ReaderId;
 use crate::request::Filters;
 use crate::slab::Key;
-use crate::stream::ReaderId;
 
 /// Waiting watchers by their first revision that was not delivered. Those furthest behind come first.
 pub(crate) type WaitingWatchers = BTreeSet<(Revision, Key<Watcher>)>;

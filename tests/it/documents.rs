@@ -143,6 +143,7 @@ const BOUNDS: &[(&str, &str, &[&str])] = &[
         "src/api/grpc/watch.rs",
         &["WATCHER_BYTES: usize = 1024;"],
     ),
+    ("watchers of one user", "src/api/grpc/watch.rs", &["USER_WATCHERS_MAX: usize = 50_000;"]),
     (
         "memory for the keys that streams and waiting requests of one user follow | 256 MiB",
         "src/node/followed_keys.rs",
@@ -329,7 +330,10 @@ const BOUNDS: &[(&str, &str, &[&str])] = &[
     (
         "what one operation of `/v1` reads to change something | 500,000 keys, counted in the same way. If its user is not root: 250,000",
         "src/state/apply/recipe_ledger.rs",
-        &["LIMITED_COST_MAX: usize = COST_MAX / 2;"],
+        &[
+            "LIMITED_COST_MAX: usize = COST_MAX / 2;",
+            "RELEASE_COST_MAX: usize = LIMITED_COST_MAX + LIMITED_COST_MAX / 5;",
+        ],
     ),
     (
         "all that a writing transaction reads, if its user is not root | 400,000",

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::*;
+use crate::sync::latch::PARTIES_AT_ONCE;
 
 const KEY: &str = "/ns/latches/start";
 const PARTIES: &str = "/ns/_meta/latches/start/";
@@ -64,6 +65,20 @@ fn a_latch_that_is_set_up_again_has_forgotten_its_parties() {
     assert_eq!(count_down(&mut ledger, Some("a")), status(1, 2, true), "the parties of a deleted key do not count");
     run(&mut ledger, drop.clone());
     assert_eq!(run(&mut ledger, drop), LatchOutcome::Missing, "a repetition is safe");
+}
+
+#[test]
+fn many_parties_are_deleted_in_steps_before_the_next_latch_begins() {
+    let mut ledger = MemoryLedger::default();
+    set(&mut ledger, LATCH_COUNT_MAX);
+    let party = |number: usize| (Bytes::from(format!("{PARTIES}{number}")), Bytes::new(), LeaseId::NONE);
+    ledger.put_all((0..=2 * PARTIES_AT_ONCE).map(party));
+    let drop = DropLatch { key: KEY.into(), parties: PARTIES.into() };
+    assert_eq!(run(&mut ledger, drop), LatchOutcome::PartiesRemain);
+    assert_eq!(set(&mut ledger, 2), LatchOutcome::PartiesRemain);
+    assert_eq!(count_down(&mut ledger, None), LatchOutcome::Missing);
+    assert_eq!(set(&mut ledger, 2), status(2, 2, true));
+    assert!(names(&ledger, PARTIES).is_empty());
 }
 
 #[test]

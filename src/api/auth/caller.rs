@@ -52,12 +52,10 @@ impl Caller {
     /// Adds the properties to a request. Does nothing for a plain connection. `has_to_be_known`: whether authentication
     /// is on.
     pub(crate) fn mark<B>(&self, request: &mut http::Request<B>, has_to_be_known: impl FnOnce() -> bool) {
-        if !self.activity.is_known() {
-            if has_to_be_known() {
-                request.extensions_mut().insert(self.activity.clone());
-            } else {
-                self.activity.know();
-            }
+        if has_to_be_known() {
+            request.extensions_mut().insert(self.activity.clone());
+        } else if !self.activity.is_known() {
+            self.activity.know();
         }
         if let Some(address) = self.address.filter(|_| is_login(request.uri().path())) {
             request.extensions_mut().insert(LoginFrom(address));

@@ -36,7 +36,7 @@ const BEARER: &str = "Bearer ";
 pub struct Credentials {
     token: Option<String>,
     common_name: Option<String>,
-    /// The connection, if its client is not authenticated yet.
+    /// The connection, while authentication is on.
     activity: Option<Activity>,
 }
 
@@ -77,7 +77,9 @@ impl Credentials {
         access_tokens: Option<&AccessTokens>,
     ) -> Option<Result<Arc<TokenGrant>, Refusal>> {
         let (access_tokens, token) = access_tokens.zip(self.token.as_deref()).filter(|_| handle.auth().is_enabled())?;
+        self.turn_for_token().await;
         let token_grant = access_tokens.token_grant(token).await?;
+        self.note_token(token_grant.is_err());
         if token_grant.is_ok() {
             self.note_known();
         }
@@ -93,12 +95,30 @@ impl Credentials {
     pub async fn identify(&self, handle: &Handle) -> Result<Identity, Rejection> {
         let identity = match (&self.token, &self.common_name) {
             (None, Some(common_name)) => handle.auth().identify_certificate(common_name),
-            (token, _) => handle.auth().identify(token.as_deref()).await?,
+            (None, None) => Identity::default(),
+            (Some(token), _) => {
+                self.turn_for_token().await;
+                let identity = handle.auth().identify(Some(token.as_str())).await;
+                self.note_token(identity.is_err());
+                identity?
+            }
         };
         if !identity.user.is_empty() {
             self.note_known();
         }
         Ok(identity)
+    }
+
+    async fn turn_for_token(&self) {
+        if let Some(activity) = &self.activity {
+            activity.turn_for_token().await;
+        }
+    }
+
+    fn note_token(&self, is_refused: bool) {
+        if let Some(activity) = &self.activity {
+            activity.note_token(is_refused);
+        }
     }
 
     /// Records that the client of the connection is authenticated.

@@ -5,7 +5,9 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, LazyLock, OnceLock};
 use std::time::Instant;
 
-use tokio::task::AbortHandle;
+use tokio::sync::Semaphore;
+use tokio::task::{AbortHandle, yield_now};
+use tokio_util::task::AbortOnDropHandle;
 
 use crate::connection::request_memory::{MemoryShare, RequestMemory};
 
@@ -13,7 +15,7 @@ use crate::connection::request_memory::{MemoryShare, RequestMemory};
 static BEGINNING: LazyLock<Instant> = LazyLock::new(Instant::now);
 
 /// The activity of a connection. Cheap to clone; all clones describe the same connection. It is in the extensions of
-/// requests whose client is not authenticated yet.
+/// requests while authentication is on.
 #[derive(Clone, Debug)]
 pub(crate) struct Activity(Arc<Inner>);
 
@@ -26,6 +28,10 @@ struct Inner {
     /// Time of the last answer or of the connection's start, in nanoseconds.
     used_at: AtomicU64,
     is_known: AtomicBool,
+    /// Whether the last token was refused.
+    has_bad_token: AtomicBool,
+    /// After a refusal, its holder has the next token checked.
+    token_turn: Semaphore,
     task: OnceLock<AbortHandle>,
 }
 
@@ -48,6 +54,8 @@ impl Default for Activity {
             begun: AtomicU64::new(0),
             used_at: AtomicU64::new(now()),
             is_known: AtomicBool::new(false),
+            has_bad_token: AtomicBool::new(false),
+            token_turn: Semaphore::new(1),
             task: OnceLock::new(),
         }))
     }
@@ -79,6 +87,27 @@ impl Activity {
     /// Records that the client is authenticated.
     pub(crate) fn know(&self) {
         self.0.is_known.store(true, Ordering::Relaxed);
+    }
+
+    /// Records the result of the check of a token.
+    pub(crate) fn note_token(&self, is_refused: bool) {
+        self.0.has_bad_token.store(is_refused, Ordering::Relaxed);
+    }
+
+    /// Waits until a token may be checked. A forged signature costs up to milliseconds each time. So after a refusal, the
+    /// requests of the connection take turns, and other tasks run in between.
+    pub(crate) async fn turn_for_token(&self) {
+        if !self.0.has_bad_token.load(Ordering::Relaxed) {
+            return;
+        }
+        let connection = Arc::clone(&self.0);
+        // A separate task, because the stream of a client that does not read is not polled, and would keep the turn.
+        let turn = tokio::spawn(async move {
+            let _turn = connection.token_turn.acquire().await;
+            yield_now().await;
+        });
+        // The task fails only when the runtime stops.
+        _ = AbortOnDropHandle::new(turn).await;
     }
 
     /// Records the task that serves the connection.
@@ -140,7 +169,19 @@ fn now() -> u64 {
 
 #[cfg(test)]
 mod tests {
+    use futures::FutureExt;
+
     use super::*;
+
+    #[tokio::test]
+    async fn tokens_wait_for_their_turn_only_after_a_refusal() {
+        let activity = Activity::default();
+        for is_refused in [false, true, false] {
+            activity.note_token(is_refused);
+            assert_eq!(activity.turn_for_token().now_or_never().is_none(), is_refused);
+            activity.turn_for_token().await;
+        }
+    }
 
     #[test]
     fn requests_of_unknown_clients_are_bounded_until_they_are_known() {

@@ -1,5 +1,7 @@
 //! Bidirectional streams: a [`Conversation`] produces the answers, and the call is counted to its end.
 
+use std::future::poll_fn;
+use std::pin::pin;
 use std::sync::Arc;
 
 use futures::stream::{BoxStream, StreamExt, unfold};
@@ -45,7 +47,17 @@ fn stream<C: Conversation>(
         let mut state = state?;
         let (conversation, call, large) = &mut *state;
         let status = loop {
-            match conversation.next(call).await {
+            let mut has_waited = false;
+            let next = {
+                let mut next = pin!(conversation.next(call));
+                poll_fn(|context| {
+                    let polled = next.as_mut().poll(context);
+                    has_waited |= polled.is_pending();
+                    polled
+                })
+                .await
+            };
+            match next {
                 // On the heap, because each stream has this future.
                 Ok(Some(answer)) if LargeMessages::is_large(&answer) => {
                     match Box::pin(large.send(|| [answer].into())).await {
@@ -54,7 +66,7 @@ fn stream<C: Conversation>(
                     }
                 }
                 Ok(Some(answer)) => {
-                    if C::IS_PACED && large.are_small_costly() {
+                    if C::IS_PACED && large.is_small_paced(has_waited) {
                         Box::pin(large.pace_small(answer.encoded_len())).await;
                     }
                     call.sent();
@@ -100,6 +112,28 @@ mod tests {
             let large = LargeMessages::new(&Extensions::new(), compression, &Paces::default());
             let answers = stream(Endless, Calls::new(&Arc::default()).stream(Method::Watch), large);
             assert_eq!(answers.take(100).count().now_or_never().is_none(), compression.is_some());
+        }
+    }
+
+    struct Woken;
+
+    impl Conversation for Woken {
+        type Answer = Vec<u8>;
+
+        async fn next(&mut self, _: &StreamCall) -> Result<Option<Vec<u8>>, Status> {
+            tokio::task::yield_now().await;
+            Ok(Some(vec![7]))
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn answers_that_wake_a_stream_pause_only_for_an_authenticated_user() {
+        for user in ["", "busy"] {
+            let (paces, begun) = (Paces::default(), tokio::time::Instant::now());
+            let large = LargeMessages::new(&Extensions::new(), None, &paces);
+            large.set_user(&paces, user);
+            stream(Woken, Calls::new(&Arc::default()).stream(Method::Watch), large).take(1000).count().await;
+            assert_eq!(begun.elapsed().is_zero(), user.is_empty());
         }
     }
 }

@@ -5,6 +5,8 @@
 //!   because another call may have reported it.
 //! - Refusals have etcd's texts and the code Unknown, as etcd's service sends them.
 
+use std::pin::pin;
+
 use model::{
     Compare, CompareResult, Identity, KeyRange, KeyValue, LeaseId, Op, Operand, PutRequest, RangeRequest, Rejection,
     Revision, SortOrder, SortTarget, TxnRequest,
@@ -60,7 +62,9 @@ impl Election {
             wait: AS_LONG_AS_IT_TAKES,
             keep_place: false,
         };
-        match self.context.handle().elections().campaign(caller, request).await.map_err(status)? {
+        let user = caller.user.clone();
+        let campaign = pin!(self.context.handle().elections().campaign(caller, request));
+        match self.context.paces().run_waiting(&user, campaign).await.map_err(status)? {
             ClaimOutcome::Held { claim, .. } => {
                 let leader = pb::LeaderKey { name, key: claim.key, rev: claim.token.get(), lease: claim.lease.get() };
                 Ok(pb::CampaignResponse { header: Some(self.context.header(claim.revision)), leader: Some(leader) })

@@ -7,6 +7,8 @@
 //! - Refusals have etcd's texts and the code Unknown, as etcd's service sends them: it passes on the errors of its own
 //!   client.
 
+use std::pin::pin;
+
 use bytes::Bytes;
 use model::{Compare, CompareResult, DeleteRequest, KeyRange, LeaseId, Op, Operand, Rejection, TxnRequest};
 use node::{ClaimOutcome, ClaimRequest, SessionRequest};
@@ -45,7 +47,9 @@ impl Lock {
             keep_place: false,
             ..ClaimRequest::mutex(prefix, SessionRequest::Existing(session))
         };
-        match self.context.handle().locks().claim(caller, request).await.map_err(status)? {
+        let user = caller.user.clone();
+        let claim = pin!(self.context.handle().locks().claim(caller, request));
+        match self.context.paces().run_waiting(&user, claim).await.map_err(status)? {
             ClaimOutcome::Held { claim, .. } => {
                 Ok(pb::LockResponse { header: Some(self.context.header(claim.revision)), key: claim.key })
             }

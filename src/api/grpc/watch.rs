@@ -4,13 +4,14 @@
 //! that sends requests without reading only stops its own stream.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
 
 use futures::stream::BoxStream;
 use model::{Identity, KEY_BYTES_MAX, KeyRange, Rejection, Revision};
-use node::{MemoryReservation, Unavailable, WatchEvents, WatchMessage, WatchRequest, WatchStream};
+use node::{KeyedSemaphore, MemoryReservation, Unavailable, WatchEvents, WatchMessage, WatchRequest, WatchStream};
 use proto::etcdserverpb as pb;
 use proto::etcdserverpb::watch_request::RequestUnion;
-use tokio::sync::watch as latest;
+use tokio::sync::{OwnedSemaphorePermit, watch as latest};
 use tokio::task::coop::consume_budget;
 use tokio::time::Instant;
 use tonic::{Request, Status, Streaming};
@@ -38,6 +39,9 @@ const BURST_MAX: usize = 32;
 /// Memory of a watcher in bytes, without its range.
 const WATCHER_BYTES: usize = 1024;
 
+/// Maximum number of watchers of one authenticated user that is not root. One task serves the watchers of all users.
+const USER_WATCHERS_MAX: usize = 50_000;
+
 /// The watcher id in responses about all watchers of a stream, or about none.
 const NO_WATCHER: i64 = -1;
 
@@ -45,11 +49,13 @@ const NO_WATCHER: i64 = -1;
 #[derive(Debug)]
 pub(crate) struct Watch {
     context: ServiceContext,
+    /// A permit for each further watcher of a user.
+    user_watchers: Arc<KeyedSemaphore>,
 }
 
 impl Watch {
     pub(crate) fn new(context: ServiceContext) -> Self {
-        Self { context }
+        Self { context, user_watchers: Arc::new(KeyedSemaphore::new(USER_WATCHERS_MAX)) }
     }
 }
 
@@ -71,6 +77,7 @@ impl pb::watch_server::Watch for Watch {
             auth_seen: self.context.handle().auth().revision(),
             ranges: BTreeMap::new(),
             memory,
+            user_watchers: Arc::clone(&self.user_watchers),
             reserved: BTreeMap::new(),
             denied: BTreeSet::new(),
             is_dismissed: false,
@@ -108,6 +115,12 @@ enum Large {
     Fragmented,
 }
 
+/// The part of one watcher in the limits of its address and its user.
+struct Reservation {
+    _memory: MemoryReservation,
+    _permit: Option<OwnedSemaphorePermit>,
+}
+
 /// The stream of a client.
 struct Session {
     context: ServiceContext,
@@ -122,8 +135,9 @@ struct Session {
     /// The range of each watcher.
     ranges: BTreeMap<i64, KeyRange>,
     memory: ResponseMemory,
-    /// Memory of each watcher. The hub also keeps one that was compacted or denied, until the client cancels it.
-    reserved: BTreeMap<i64, MemoryReservation>,
+    user_watchers: Arc<KeyedSemaphore>,
+    /// Reservation of each watcher. The hub also keeps one that was compacted or denied, until the client cancels it.
+    reserved: BTreeMap<i64, Reservation>,
     /// Watchers that the client may no longer read. Each gets a last response.
     denied: BTreeSet<i64>,
     /// Whether such a watcher has just ended. If it was the last watcher, the stream ends too.
@@ -138,7 +152,7 @@ struct Session {
     end: StreamEnd,
     asking: Option<Asking>,
     /// Requested watchers without an answer, in order.
-    creating: VecDeque<(Large, KeyRange, MemoryReservation)>,
+    creating: VecDeque<(Large, KeyRange, Reservation)>,
     /// The refusal of the last request. It waits for the answers to earlier ones, because clients match answers by
     /// their order.
     refused: Option<pb::WatchResponse>,
@@ -199,7 +213,7 @@ impl Conversation for Session {
     }
 }
 
-/// The refusal of a watcher whose address has reached the memory limit.
+/// The refusal of a watcher whose address or user has reached its limit.
 const WATCHER_LIMIT: &str = "etcdserver: watcher limit reached";
 
 /// Memory of a watcher of this range in bytes.
@@ -260,10 +274,9 @@ impl Session {
                 if let Err(status) = permitted {
                     return Some(self.refusal(&status));
                 }
-                let mut part = self.memory.part();
-                if part.grow(bytes_of(&watched.range)).is_err() {
+                let Some(part) = self.reserve(&watched.range) else {
                     return Some(self.refusal(&Status::resource_exhausted(WATCHER_LIMIT)));
-                }
+                };
                 let large = if create.fragment { Large::Fragmented } else { Large::Whole };
                 self.creating.push_back((large, watched.range.clone(), part));
                 Some(Asking::Create(watched))
@@ -273,6 +286,19 @@ impl Session {
             None => None,
         };
         None
+    }
+
+    /// Counts a new watcher. Returns `None` if its address or its user has reached the limit.
+    fn reserve(&self, range: &KeyRange) -> Option<Reservation> {
+        let mut memory = self.memory.part();
+        memory.grow(bytes_of(range)).ok()?;
+        let auth = self.context.handle().auth();
+        let permit = if auth.is_enabled() && auth.permit_root(&self.identity).is_err() {
+            Some(self.user_watchers.of(&self.identity.owner().into_owned().into()).try_acquire_owned().ok()?)
+        } else {
+            None
+        };
+        Some(Reservation { _memory: memory, _permit: permit })
     }
 
     async fn permit(&mut self, request: &WatchRequest) -> Result<(), Status> {

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
+use consensus::beside_other_tasks;
 use model::{Identity, KeyRange, KeyValue, LeaseId, RangeRequest, Revision};
 use recipes::sync::{FillVacancy, Nominate, NominateOutcome, Rank, Ranking, StepDown};
 use recipes::{ClaimStatus, GiveUpExtent, contender_key};
@@ -15,7 +16,7 @@ use tokio::time::Instant;
 use crate::claims::claim_guard::GiveBack;
 use crate::claims::claim_outcome::{Claim, ClaimOutcome};
 use crate::claims::claimable::candidates;
-use crate::coordination::key_follower::Keys;
+use crate::coordination::key_follower::{Keys, MANY_KEYS};
 use crate::error::Error;
 use crate::permission_watch::PermissionWatch;
 use crate::sub_handles::Elections;
@@ -68,7 +69,7 @@ impl Elections<'_> {
         }))
     }
 
-    /// Returns the candidacy of a session in the local state.
+    /// Returns the candidacy of a session in the local state. A user ranks one large election at a time, beside the other tasks.
     pub(crate) async fn candidacy(
         self,
         identity: &Identity,
@@ -76,8 +77,12 @@ impl Elections<'_> {
         lease: LeaseId,
     ) -> Result<Option<Claim>, Error> {
         let range = KeyRange::prefix(prefix.clone());
+        let is_large = self.handle.context().reader.size_within(&range).keys > MANY_KEYS;
+        let turn = if is_large { Some(self.handle.inner().followed_keys.turn(&identity.user).await) } else { None };
         let read = self.handle.range(identity, RangeRequest { serializable: true, ..RangeRequest::new(range) }).await?;
-        Ok(Standings::of(prefix, &read.kvs).candidacy(lease, read.revision))
+        let (kvs, revision) = (read.kvs, read.revision);
+        let rank = move || Standings::of(prefix, &kvs).candidacy(lease, revision);
+        Ok(if turn.is_some() { beside_other_tasks(rank) } else { rank() })
     }
 
     /// Waits as [`Self::wait_to_lead`] does, for the owner of the candidacy, and renews its session. If the client loses the right to the

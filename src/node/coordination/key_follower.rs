@@ -26,7 +26,7 @@ use crate::permission_watch::PermissionWatch;
 const QUEUED_MESSAGES: usize = 16;
 
 /// Number of keys above which the followers of a user begin one at a time.
-const MANY_KEYS: i64 = 2000;
+pub(crate) const MANY_KEYS: i64 = 2000;
 
 /// Keys as of a revision.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -132,6 +132,12 @@ impl Leases<'_> {
         auth.permit_renewal(identity, id).map(|()| true)
     }
 
+    /// Whether a lease is [foreign](state::Reader::is_foreign) to the client, by the local state.
+    #[must_use]
+    pub fn is_foreign(self, identity: &Identity, id: LeaseId) -> bool {
+        self.handle.context().reader.is_foreign(id, identity)
+    }
+
     /// Whether the local state has a lease, and the lease is not [foreign](state::Reader::is_foreign) to the client.
     #[must_use]
     pub fn exists_for(self, identity: &Identity, id: LeaseId) -> bool {

@@ -8,6 +8,8 @@ pub(crate) mod document;
 pub(crate) mod request;
 pub(crate) mod routes;
 
+use std::time::Duration;
+
 use axum::http::header::{ETAG, IF_MATCH, IF_NONE_MATCH, LOCATION, RETRY_AFTER};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
@@ -135,20 +137,33 @@ pub(crate) async fn show(
     let wait = wait::in_query(&mut query)?;
     query.finish()?;
     let known = headers.get(IF_NONE_MATCH).and_then(|tag| tag.to_str().ok());
-    let (claimable, lease) = (resource.claimable(), session.lease());
-    let found = if wait.is_zero() {
-        rest.handle.locks().claim_of(&caller, &claimable, lease).await
-    } else {
-        let known = known.map(place_in);
-        rest.unless_stopping(rest.handle.locks().wait(&caller, &claimable, lease, known, wait)).await?
-    };
-    let claim = found.map_err(Problem::of_claims)?.ok_or_else(|| not_found(&resource, session))?;
+    let found = poll(&rest, &caller, &resource, session, known.map(place_in), wait).await?;
+    let claim = found.ok_or_else(|| not_found(&resource, session))?;
     let tag = tag_of(&claim);
     if known == Some(tag.as_str()) {
         return Ok(not_modified(claim.revision, tag));
     }
     let document = ClaimDocument::of(&rest, &caller, &resource, &claim).await;
     Ok(reply(StatusCode::OK, claim.revision, [(ETAG, tag)], &document))
+}
+
+/// Returns the claim or the candidacy of a session, and waits for news at most for `wait`. A foreign session has none, because the caller
+/// may mean an ended session with this id.
+pub(crate) async fn poll(
+    rest: &Rest,
+    caller: &Identity,
+    resource: &Resource,
+    session: SessionId,
+    known: Option<usize>,
+    wait: Duration,
+) -> Result<Option<Claim>, Problem> {
+    let (claimable, lease) = (resource.claimable(), session.lease());
+    let found = if wait.is_zero() {
+        rest.handle.locks().claim_of(caller, &claimable, lease).await
+    } else {
+        rest.unless_stopping(rest.handle.locks().wait(caller, &claimable, lease, known, wait)).await?
+    };
+    Ok(found.map_err(Problem::of_claims)?.filter(|_| !rest.handle.leases().is_foreign(caller, lease)))
 }
 
 /// The problem of a session without a claim.

@@ -6,7 +6,8 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
-use model::{KeyRange, Revision};
+use model::{Identity, KeyRange, Revision};
+use recipes::Recipe;
 use recipes::names::check_name;
 use recipes::sync::{CountDown, DropLatch, LATCH_COUNT_MAX, LatchOutcome, SetLatch};
 use serde::{Deserialize, Serialize};
@@ -80,6 +81,19 @@ fn key(latch: &Resource) -> Bytes {
     latch.etcd_name().into()
 }
 
+/// Repeats a command until it has deleted all parties of an earlier latch.
+async fn run_to_end<R>(rest: &Rest, identity: Identity, recipe: R) -> Result<(Revision, LatchOutcome), Problem>
+where
+    R: Recipe<Outcome = LatchOutcome> + Clone,
+{
+    loop {
+        let answer = rest.handle.run(identity.clone(), recipe.clone()).await.map_err(Problem::of_write)?;
+        if answer.1 != LatchOutcome::PartiesRemain {
+            return Ok(answer);
+        }
+    }
+}
+
 fn missing(name: &str) -> Problem {
     Problem::new(Kind::NotFound, format!("there is no latch {name}"))
 }
@@ -108,7 +122,7 @@ pub(crate) async fn set(
     let parties = latch.meta();
     rest.check_lines(&caller, once(&parties))?;
     let recipe = SetLatch { key: key(&latch), parties, count };
-    match rest.handle.run(caller.0, recipe).await.map_err(Problem::of_write)? {
+    match run_to_end(&rest, caller.0, recipe).await? {
         (revision, LatchOutcome::Counted { remaining, count, is_changed }) => {
             let status = if is_changed { StatusCode::CREATED } else { StatusCode::OK };
             Ok(reply(status, revision, [], &Latch::of(&latch, remaining, count, revision)))
@@ -116,7 +130,7 @@ pub(crate) async fn set(
         (_, LatchOutcome::Mismatch { count }) => {
             Err(Problem::new(Kind::BarrierMismatch, format!("{}: the initial count is {count}", latch.name)))
         }
-        (_, LatchOutcome::Missing) => unreachable!("the latch was just set up"),
+        (_, LatchOutcome::Missing | LatchOutcome::PartiesRemain) => unreachable!("the latch was just set up"),
     }
 }
 
@@ -145,7 +159,7 @@ pub(crate) async fn count_down(
             let state = Latch { counted: Some(is_changed), ..Latch::of(&latch, remaining, count, revision) };
             Ok(reply(StatusCode::OK, revision, [], &state))
         }
-        (_, LatchOutcome::Missing) => Err(missing(&latch.name)),
+        (_, LatchOutcome::Missing | LatchOutcome::PartiesRemain) => Err(missing(&latch.name)),
         (_, LatchOutcome::Mismatch { .. }) => unreachable!("a count-down has no initial count"),
     }
 }
@@ -196,6 +210,6 @@ pub(crate) async fn drop_latch(Guarded(rest): Guarded, Call(caller, latch): Call
     let parties = latch.meta();
     rest.check_lines(&caller, once(&parties))?;
     let recipe = DropLatch { key: key(&latch), parties };
-    rest.handle.run(caller.0, recipe).await.map_err(Problem::of_write)?;
+    run_to_end(&rest, caller.0, recipe).await?;
     Ok(StatusCode::NO_CONTENT.into_response())
 }

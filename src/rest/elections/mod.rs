@@ -22,7 +22,7 @@ use recipes::{Proclaim, ProclaimOutcome, Release, ReleaseOutcome, ResourceKind, 
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::claims::{made, placed, tag_of, token_in};
+use crate::claims::{made, placed, poll, tag_of, token_in};
 use crate::elections::candidate::{Candidacy, Candidate, Leader, ranking, waiting_candidates};
 use crate::lists::Item;
 use crate::locks::by_creation;
@@ -163,13 +163,7 @@ pub(crate) async fn show_candidacy(
 ) -> Result<Response, Problem> {
     let wait = wait::in_query(&mut query)?;
     query.finish()?;
-    let (claimable, lease) = (election.claimable(), session.lease());
-    let found = if wait.is_zero() {
-        rest.handle.locks().claim_of(&caller, &claimable, lease).await
-    } else {
-        rest.unless_stopping(rest.handle.locks().wait(&caller, &claimable, lease, None, wait)).await?
-    };
-    let claim = found.map_err(Problem::of_claims)?.ok_or_else(|| {
+    let claim = poll(&rest, &caller, &election, session, None, wait).await?.ok_or_else(|| {
         Problem::new(Kind::ClaimNotFound, format!("session {session} is not a candidate of {}", election.name))
     })?;
     let document = Candidacy::of(&rest, &caller, &election, &claim).await;

@@ -1,5 +1,7 @@
 //! Runs streams, waiting reads and the costly requests of authenticated users at the [pace](api::Pace) of their user.
 
+use std::pin::pin;
+
 use axum::extract::{MatchedPath, Request};
 use axum::http::Method;
 use axum::response::Response;
@@ -9,7 +11,7 @@ use crate::middleware::namespace_quota::may_wait;
 use crate::request::caller;
 use crate::state::Rest;
 
-/// Paces reads, requests for configurations, and the body of a stream. Other requests pass unchanged.
+/// Paces reads, writes that wait, requests for configurations, and the body of a stream. Other requests pass unchanged.
 pub(crate) async fn pace<F>(rest: &Rest, request: Request, next: impl FnOnce(Request) -> F) -> Response
 where
     F: Future<Output = Response>,
@@ -18,12 +20,19 @@ where
     let is_read = request.method() == Method::GET;
     // These requests parse or list stored data. One key has a small limit.
     let is_costly = route.contains("/configs") || (is_read && route != "/v1/kv/{*key}");
-    if !is_read && !is_costly {
+    // A party that leaves can wait too.
+    let is_waiting_write =
+        !is_read && rest.handle.auth().is_enabled() && (may_wait(&request) || route.contains("/parties/"));
+    if !is_read && !is_costly && !is_waiting_write {
         return next(request).await;
     }
     let (mut parts, body) = request.into_parts();
     let user = caller::identify_early(&mut parts, rest).await;
     let request = Request::from_parts(parts, body);
+    if is_waiting_write && !is_costly {
+        let answer = pin!(next(request));
+        return rest.paces.run_waiting(&user, answer).await;
+    }
     let is_paced = (is_costly && !user.is_empty()) || may_wait(&request);
     let response = if is_paced { rest.paces.of(&user).run(next(request)).await } else { next(request).await };
     if is_stream(&response) { rest.paces.of(&user).stream(response) } else { response }

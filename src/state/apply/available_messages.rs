@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use model::{Event, EventKind, KeyRange, Revision};
-use recipes::Queue;
+use recipes::{Contender, Queue};
 
 use crate::apply::prefix_map::PrefixMap;
 use crate::layers::ReadView;
@@ -106,7 +106,7 @@ impl Index {
     fn read(view: &ReadView, messages: &Bytes, holds: &Bytes) -> Result<Self, Fault> {
         let keys = |prefix: &Bytes| Merge::open(view, &KeyRange::prefix(prefix.clone()), view.revision);
         let (mut size, mut held, mut created, mut available) =
-            (DataSize::default(), Vec::new(), Vec::new(), Queue::default());
+            (DataSize::default(), Vec::new(), Vec::new(), Vec::new());
         for found in keys(holds) {
             let hold = found?.into_kv()?;
             size = size + DataSize::of(&hold);
@@ -121,11 +121,12 @@ impl Index {
             created.push((Bytes::copy_from_slice(name), message.create_revision));
             while next_held.next_if(|held| *held < name).is_some() {}
             if next_held.peek() != Some(&name) {
-                available.insert(message.create_revision, &message.key, 1);
+                let key = Bytes::copy_from_slice(&message.key);
+                available.push(Contender { create_revision: message.create_revision, key, weight: 1, priority: None });
             }
         }
         let (held, created) = (held.into_iter().collect(), created.into_iter().collect());
-        Ok(Self { holds: Bytes::copy_from_slice(holds), held, created, available, size })
+        Ok(Self { holds: Bytes::copy_from_slice(holds), held, created, available: available.into(), size })
     }
 
     fn add(&mut self, messages: &[u8], name: &[u8], created: Revision) {

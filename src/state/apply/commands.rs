@@ -164,7 +164,7 @@ impl Machine {
             charged_lines: None,
         };
         if !ledger.caller.rights.is_all() {
-            ledger.limit();
+            ledger.limit(false);
         }
         if let Command::Recipe(encoded) = command
             && recipes::was_answered(&mut ledger, encoded)?
@@ -252,9 +252,8 @@ impl Machine {
                 permitted: LeaseId::NONE,
                 charged_lines: None,
             };
-            // A client must be able to leave a line that is too long to join.
-            if !ledger.caller.rights.is_all() && !is_release {
-                ledger.limit();
+            if !ledger.caller.rights.is_all() {
+                ledger.limit(is_release);
             }
             ledger.permit(required.owner)?;
             let outcome = recipes::apply(recipe, &mut ledger).map(Outcome::Recipe)?;

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use model::{KeyValue, LeaseId, PutRequest, Rejection, Rights, namespace_of};
-use recipes::{ClaimRecord, LockDelay, contender_key, sync};
+use recipes::{ClaimRecord, LockDelay, ResourceKind, contender_key, sync};
 
 use crate::apply::queues::{LINE_WEIGHT_MAX, Queues};
 use crate::apply::write_batch::WriteBatch;
@@ -225,10 +225,11 @@ fn held(
         return Ok(held);
     }
     let mut bytes = 0;
-    // Clients of other namespaces can have written the records there.
-    let namespace = namespace_of(delay.locks.as_bytes()).map(|(namespace, _)| namespace);
-    let is_near = |kv: &KeyValue| namespace_of(&kv.key).map(|(namespace, _)| namespace) == namespace;
-    let records = keys.iter().filter(|kv| kv.value.starts_with(b"{") && is_near(kv)).take_while(|kv| {
+    // Clients without a right to these locks can have written the values of the session's other keys.
+    let Some((namespace, _)) = namespace_of(delay.locks.as_bytes()) else { return Ok(held) };
+    let parts: [&[u8]; 5] = [b"/", namespace, b"/_meta/", ResourceKind::LockSets.folder().as_bytes(), b"/"];
+    let sets = parts.concat();
+    let records = keys.iter().filter(|kv| kv.key.starts_with(&sets)).take_while(|kv| {
         bytes += kv.value.len();
         bytes <= RECORD_BYTES_MAX
     });

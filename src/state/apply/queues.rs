@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use model::{Event, EventKind, KeyRange, Rejection, Revision};
-use recipes::Queue;
+use recipes::{Contender, Queue};
 
 use crate::apply::available_messages::AvailableMessages;
 use crate::apply::long_work::{LongWork, work_on};
@@ -148,14 +148,14 @@ fn scan(batch: &WriteBatch<'_>, range: &KeyRange, weight_max: i64) -> Result<Lin
     if batch.view().shared.key_counts.read().size_within(range).weight() > weight_max {
         return Err(Rejection::RequestTooLarge.into());
     }
-    let mut line = Line::default();
+    let (mut contenders, mut weight) = (Vec::new(), 0);
     for found in batch.scan_before(range) {
         let kv = found?.into_kv()?;
-        line.weight += DataSize::of(&kv).weight();
-        if line.weight > weight_max {
+        weight += DataSize::of(&kv).weight();
+        if weight > weight_max {
             return Err(Rejection::RequestTooLarge.into());
         }
-        line.queue.join(&kv);
+        contenders.push(Contender::of(&kv));
     }
-    Ok(line)
+    Ok(Line { queue: contenders.into(), weight })
 }

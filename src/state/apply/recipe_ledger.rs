@@ -25,6 +25,9 @@ use crate::{DataSize, ReadError};
 /// Maximum cost of all that a limited command reads: its keys, its ranges, its lines, and the keys that it replaces.
 const LIMITED_COST_MAX: usize = COST_MAX / 2;
 
+/// The same for a command that releases something. A client must be able to leave a line that is too long to join.
+const RELEASE_COST_MAX: usize = LIMITED_COST_MAX + LIMITED_COST_MAX / 5;
+
 /// The ledger of one command.
 pub(crate) struct BatchLedger<'a, 'd> {
     pub(crate) batch: &'a mut WriteBatch<'d>,
@@ -43,8 +46,8 @@ pub(crate) struct BatchLedger<'a, 'd> {
 
 impl BatchLedger<'_, '_> {
     /// Applies the budget for users other than root. It also covers what the recipe does [as the member](Ledger::as_member).
-    pub(crate) fn limit(&mut self) {
-        self.batch.limit_cost(LIMITED_COST_MAX);
+    pub(crate) fn limit(&mut self, is_release: bool) {
+        self.batch.limit_cost(if is_release { RELEASE_COST_MAX } else { LIMITED_COST_MAX });
         self.charged_lines = Some(BTreeSet::new());
     }
 

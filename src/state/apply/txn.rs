@@ -28,6 +28,9 @@ const SINGLES_COST_MAX: usize = 2 * COST_MAX;
 /// can write them again. Members estimate the size of a write before they propose it. This limit stops writes that the estimate misses.
 const LIMITED_COST_MAX: usize = COST_MAX - COST_MAX / 5;
 
+/// Cost of deleting a key in such a write, in addition to that of reading it.
+const DELETE_COST: usize = 2;
+
 /// Cost of each range in addition to that of its keys: it searches each table of the store.
 const RANGE_COST: usize = COST_MAX / 500;
 
@@ -217,7 +220,8 @@ impl<'a> Path<'a> {
                     spent.begin_range(&delete.range)?;
                     let response = batch.delete(delete)?;
                     if delete.range.is_wide() {
-                        spent.cost += batch.take_cost();
+                        let deleted = usize::try_from(response.deleted).unwrap_or_default();
+                        spent.cost += batch.take_cost() + if spent.is_limited { DELETE_COST * deleted } else { 0 };
                     }
                     OpResponse::Delete(response)
                 }

@@ -43,6 +43,8 @@ pub(crate) struct WriteBatch<'a> {
     counted: RefCell<CountedBlocks>,
     /// The store, as far as the command has read it, without the keys of wide deletes.
     parts: RefCell<ReadParts>,
+    /// The store, as far as [`Self::scan_before`] has read it. Wide deletes do not change these parts.
+    parts_before: RefCell<ReadParts>,
     /// Whether scans record what they read.
     records_scans: bool,
     /// [Cost](cost) of what the command has read one by one, or deleted.
@@ -88,6 +90,7 @@ impl<'a> WriteBatch<'a> {
             index: RefCell::default(),
             counted: RefCell::default(),
             parts: RefCell::default(),
+            parts_before: RefCell::default(),
             records_scans: false,
             cost: Cell::new(0),
             cost_max: COST_MAX,
@@ -384,18 +387,23 @@ impl<'a> WriteBatch<'a> {
         self.parts.borrow().pieces(range).into_iter().filter_map(unread).collect()
     }
 
-    /// The keys of a range without the command's own single writes. The scan records what it reads, because ranges can be nested.
+    /// The keys of a range before the command. The scan records what it reads, because ranges can be nested.
     pub(crate) fn scan_before(&self, range: &KeyRange) -> Merge<'_> {
-        let pieces = self.parts.borrow().pieces(range);
-        Merge::new(vec![Box::new(pieces.into_iter().flat_map(|piece| self.read_piece(piece, true)))])
+        let pieces = self.parts_before.borrow().pieces(range);
+        Merge::new(vec![Box::new(
+            pieces.into_iter().flat_map(|piece| self.read_piece(piece, Some(&self.parts_before))),
+        )])
     }
 
-    fn read_piece(&self, piece: Piece, records: bool) -> Lane<'_> {
+    /// Reads a piece, and records it in `record`.
+    fn read_piece<'s>(&'s self, piece: Piece, record: Option<&'s RefCell<ReadParts>>) -> Lane<'s> {
         let open = |part| Merge::open(self.view, part, self.view.revision);
         match piece {
             Piece::Read(keys) => Box::new(keys.candidates().map(Ok)),
-            Piece::Unread(part) if records => Box::new(Recorder::new(open(&part), part, &self.parts)),
-            Piece::Unread(part) => Box::new(open(&part).map(|found| Ok(found?.into_candidate()))),
+            Piece::Unread(part) => match record {
+                Some(parts) => Box::new(Recorder::new(open(&part), part, parts)),
+                None => Box::new(open(&part).map(|found| Ok(found?.into_candidate()))),
+            },
         }
     }
 }
@@ -418,7 +426,10 @@ impl Keys for WriteBatch<'_> {
             [Piece::Unread(part)] if !self.records_scans => {
                 lanes.extend(scan::lanes(self.view, part, self.view.revision));
             }
-            _ => lanes.push(Box::new(pieces.into_iter().flat_map(|piece| self.read_piece(piece, self.records_scans)))),
+            _ => {
+                let record = self.records_scans.then_some(&self.parts);
+                lanes.push(Box::new(pieces.into_iter().flat_map(move |piece| self.read_piece(piece, record))));
+            }
         }
         Merge::new(lanes)
     }

@@ -5,7 +5,7 @@ use std::cell::Cell;
 use model::{Command, Identity, LeaseId, Rejection, Right};
 use recipes::config::EndWait;
 use recipes::sync::{DropLatch, Take, Tick};
-use recipes::{Enqueue, OpenSession, Place, PutExpiring, Session};
+use recipes::{Enqueue, GiveUp, GiveUpExtent, OpenSession, Place, PutExpiring, Session};
 
 use super::grants::{secured, subject};
 use super::rig::{Rig, bytes, delete, grant, lock, put, put_leased};
@@ -133,6 +133,26 @@ fn the_lines_of_a_recipe_share_one_budget_unless_its_user_is_root() {
         assert_eq!(as_cluster(&mut rig, claim(lease, &lines)), Ok(()));
     }
     assert!(rig.reply_to(user, claim(3, &lines[..1])).result.is_ok());
+}
+
+#[test]
+fn the_lines_of_a_release_share_a_larger_budget() {
+    let (mut rig, user) = (secured(), subject("u", &[Right::Read, Right::Write], "/pay/"));
+    let lines = ["/pay/locks/a/", "/pay/locks/b/"];
+    as_cluster(&mut rig, grant(1)).unwrap();
+    for line in lines {
+        for number in 0..550 {
+            as_cluster(&mut rig, put(&format!("{line}other/{number}"), "")).unwrap();
+        }
+        as_cluster(&mut rig, put_leased(&format!("{line}1"), 1)).unwrap();
+    }
+    let give_up = |lines: &[&str]| {
+        let places = lines.iter().map(|line| Place::Mutex { prefix: bytes(line) }).collect();
+        recipe(GiveUp { record: bytes("/pay/locks/a/1"), token: None, extent: GiveUpExtent::IfWaiting(places) })
+    };
+    assert_eq!(rig.reply_to(user.clone(), give_up(&lines)).result, Err(Rejection::RequestTooLarge));
+    assert!(rig.reply_to(user, give_up(&lines[..1])).result.is_ok());
+    assert_eq!(rig.keys_of(LeaseId::new(1)), ["/pay/locks/b/1"]);
 }
 
 #[test]

@@ -340,10 +340,10 @@ fn a_user_who_may_report_uses_only_its_own_sessions() {
     for command in [add_role("report"), may_report, allow("report", model::Access::Read, "/pay/", "/pay0")] {
         ok(&mut rig, &Identity::cluster(), Command::Auth(command));
     }
+    for command in ["a", "b"].into_iter().flat_map(|name| [add_user(name), grant_role(name, "report")]) {
+        ok(&mut rig, &Identity::cluster(), Command::Auth(command));
+    }
     let [a, b] = [("a", 1), ("b", 2)].map(|(name, session)| {
-        for command in [add_user(name), grant_role(name, "report")] {
-            ok(&mut rig, &Identity::cluster(), Command::Auth(command));
-        }
         let user = Identity::of_user(name.to_owned(), rig.reader().auth().revision());
         let Session::New(open) = new_session(session) else { panic!("it is new") };
         ok(&mut rig, &user, recipe(&open.into()));
@@ -411,6 +411,20 @@ fn a_lease_of_a_user_has_few_long_keys() {
     }
     assert_eq!(rig.reply_to(user.clone(), attach(16)).result, Err(Rejection::RequestTooLarge));
     ok(&mut rig, &user, revoke(1));
+}
+
+#[test]
+fn deleted_keys_cost_a_user_more_than_keys_that_it_reads() {
+    let mut rig = secured();
+    let user = subject("u", &[Right::Read, Right::Write], "/pay/");
+    for number in 0..300 {
+        ok(&mut rig, &user, put(&format!("/pay/kv/{number}"), ""));
+    }
+    let ranges = [("/pay/kv/", "/pay/kv0"), ("/pay/x/", "/pay/x0")];
+    let success = ranges.map(|(start, end)| model::Op::Delete(super::rig::delete_request(start, end))).into();
+    let deletes = Command::Txn(model::TxnRequest { success, ..Default::default() });
+    assert_eq!(rig.reply_to(user, deletes.clone()).result, Err(Rejection::RequestTooLarge));
+    ok(&mut rig, &Identity::cluster(), deletes);
 }
 
 #[test]

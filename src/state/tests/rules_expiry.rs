@@ -118,6 +118,16 @@ fn a_rewritten_record_has_no_delay_and_a_record_of_another_namespace_cancels_non
 }
 
 #[test]
+fn only_the_record_of_a_set_cancels_a_delay() {
+    for forged in ["/a/kv/k", "/a/elections/e/1", "/a/_meta/elections/e/1"] {
+        let mut rig = Rig::in_memory();
+        let put = PutRequest { lease: id(1), ..put_request(forged, r#"{"keys":["/a/locks/x/1","none"]}"#) };
+        rig.apply([open(1, DELAYED), claim(1, &["x"]), Command::Put(put), expire(1, 99)]);
+        assert_eq!(key(&rig, "/a/locks/x/1").map(|kv| kv.lease), Some(id(99)), "{forged}");
+    }
+}
+
+#[test]
 fn of_a_set_all_locks_stay_or_none() {
     let mut rig = Rig::in_memory();
     rig.apply([open(1, DELAYED), open(2, DELAYED), open(3, DELAYED), claim(3, &["c"])]);
@@ -203,6 +213,27 @@ fn the_end_of_a_session_leaves_a_vacancy_among_too_many_candidates() {
         assert_eq!(leader(&rig), None);
         rig.ok(nominate(2, "e", 0));
         assert_eq!(leader(&rig), Some(id(2)));
+    }
+}
+
+/// The delete ends the session of the leader, and so makes a member read the candidates.
+#[test]
+fn a_wide_delete_of_candidates_leaves_the_same_line_whether_or_not_it_was_in_memory() {
+    let folder = "/a/priority-elections/e/candidates/";
+    for is_in_memory in [true, false] {
+        let mut rig = Rig::in_memory();
+        let open = OpenSession { lease: id(1), ttl: 10, record: None };
+        let (prefix, value) = ("/a/priority-elections/e/".into(), Candidate::default().write());
+        let first = Nominate { prefix, session: Session::New(open), value };
+        rig.apply([Command::Recipe(recipes::Command::Nominate(first).encode()), grant(2), nominate(2, "e", 0)]);
+        rig.apply((0..LINE_WEIGHT_MAX / 5).map(|number| put(&format!("{folder}1-{number}"), "")));
+        if !is_in_memory {
+            rig.flush();
+            rig.restart();
+        }
+        rig.ok(delete(&format!("{folder}1"), &format!("{folder}2")));
+        assert_eq!(rig.reader().leases().len(), 1);
+        assert_eq!(key(&rig, "/a/priority-elections/e/leader"), None, "there were too many candidates");
     }
 }
 

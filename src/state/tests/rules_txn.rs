@@ -10,7 +10,7 @@ use recipes::Guard;
 use super::rig::{Rig, bytes, compact, delete, delete_request, grant, put_leased, put_request, read, span, txn};
 use crate::apply::write_batch::WriteBatch;
 use crate::layers::ReadView;
-use crate::read::range::{self, ReadBounds};
+use crate::read::range::{self, Keys, ReadBounds};
 use crate::{Outcome, ReadError};
 
 fn run(rig: &mut Rig, txn: TxnRequest) -> TxnResponse {
@@ -374,8 +374,9 @@ fn large_values_count_in_wide_deletes_and_are_not_all_recorded() {
     let deletes = ["a", "b"].map(|start| Op::Delete(delete_request(start, &format!("{start}2"))));
     assert_eq!(rig.refused(Command::Txn(txn(deletes.into()))), Rejection::RequestTooLarge);
     let view = ReadView::at(&rig.machine.as_ref().unwrap().shared(), rig.reader().revision());
-    let batch = WriteBatch::new(&view, &view.shared.leases);
-    assert_eq!(batch.scan_before(&span("a", "d")).count(), 3);
+    let mut batch = WriteBatch::new(&view, &view.shared.leases);
+    batch.record_scans();
+    assert_eq!(batch.scan(&span("a", "d")).count(), 3);
     assert_eq!(batch.unread(&span("a", "d")), [span("a1\0", "d")]);
 }
 

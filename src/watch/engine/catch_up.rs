@@ -11,10 +11,10 @@ use model::Revision;
 
 use super::{BYTES_PER_LOOK, Engine, LOOKS_MAX, RANGE_BYTES_MAX};
 use crate::message::{Selection, Selections, WatchEvents, WatchMessage};
+use crate::reader_id::ReaderId;
 use crate::scan::{Finding, MissedChanges, Scan, ScanTarget, Scanned};
 use crate::scanned_memory::{Charge, ScanningStream};
 use crate::slab::Key;
-use crate::stream::ReaderId;
 use crate::watcher::{Position, Stream, Watcher};
 
 /// Maximum number of watchers that one scan serves.

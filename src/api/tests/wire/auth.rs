@@ -509,6 +509,29 @@ async fn waits_and_streams_of_locks_and_elections_end_with_the_right_to_them() {
 }
 
 #[tokio::test]
+async fn the_watchers_of_a_user_have_a_limit_over_all_streams() {
+    let member = secured().await;
+    let watch = async |user: &str, count: usize| {
+        let create = pb::WatchCreateRequest { key: "b".into(), ..Default::default() };
+        let create = pb::WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
+        let asked = tokio_stream::iter(vec![create; count]).chain(tokio_stream::pending());
+        let token = log_in(&member, user).await;
+        let mut stream = member.watch().await.watch(with(Some(&token), asked)).await.expect("a stream").into_inner();
+        let mut reason = String::new();
+        for _ in 0..count {
+            reason = stream.message().await.expect("no error").expect("not the end").cancel_reason;
+        }
+        (stream, reason)
+    };
+    let (full, reason) = watch("reader", 50_000).await;
+    assert_eq!(reason, "");
+    assert!(watch("reader", 1).await.1.ends_with("watcher limit reached"));
+    assert_eq!(watch("writer", 1).await.1, "");
+    drop(full);
+    member.stop().await;
+}
+
+#[tokio::test]
 async fn who_may_not_watch_hears_so_in_its_turn() {
     let member = secured().await;
     let reader = log_in(&member, "reader").await;

@@ -124,6 +124,27 @@ async fn a_session_stays_ended_when_another_client_takes_its_id() {
     member.stop().await;
 }
 
+#[tokio::test]
+async fn a_client_does_not_mistake_the_claim_of_a_session_with_its_former_id_for_its_own() {
+    let issuer = Issuer::of("default");
+    let member = secured(issuer.believed()).await;
+    let svc = User::of(&member, "svc").await;
+    let other = User::with(&member, issuer.token("other", "locks:acquire elections:acquire"));
+    other.call(Method::PUT, "/v1/sessions/1f", r#"{"ttl":"10m"}"#).await.expect(201);
+    let claim = "/v1/rw-locks/pay/claims/1f";
+    for (path, document) in [(claim, r#"{"mode":"shared"}"#), ("/v1/elections/e/candidates/1f", r#"{"value":"a"}"#)] {
+        other.call(Method::PUT, path, document).await.expect(201);
+        for path in [path.to_owned(), format!("{path}?wait=1s")] {
+            svc.call(Method::GET, &path, "").await.problem(404, "claim-not-found");
+            other.call(Method::GET, &path, "").await.expect(200);
+        }
+    }
+    let upgrade = r#"{"mode":"exclusive"}"#;
+    svc.call(Method::PATCH, claim, upgrade).await.problem(404, "claim-not-found");
+    other.call(Method::PATCH, claim, upgrade).await.expect(200);
+    member.stop().await;
+}
+
 /// Each request changes nothing when it is repeated, or changes nothing at all.
 #[tokio::test]
 async fn a_request_that_changes_nothing_needs_the_permission_too() {
