@@ -67,7 +67,12 @@ impl Inflater {
                     return Err(too_many_requests());
                 }
                 if rest.is_empty() {
-                    return Ok(Some(std::mem::take(output.get_mut())));
+                    let plain = std::mem::take(output.get_mut());
+                    // Many such messages fit into one read. The runtime must read other sockets between their decodings.
+                    if plain.len() > STEP_BYTES {
+                        yield_now().await;
+                    }
+                    return Ok(Some(plain));
                 }
                 unfinished = Some(decoder);
                 Ok(None)

@@ -117,7 +117,7 @@ impl Elections<'_> {
     }
 
     /// Returns the candidacy as of `since` or later, as soon as it leads or the election has no leader, or after `wait`. Returns `None` if the
-    /// candidacy no longer exists.
+    /// candidacy no longer exists. A later candidacy under the same id is another one, because its session may be of another client.
     pub(crate) async fn wait_to_lead(
         self,
         identity: &Identity,
@@ -128,9 +128,10 @@ impl Elections<'_> {
     ) -> Result<Option<Claim>, Error> {
         let election = prefix.clone();
         let summarise = move |keys: &Keys| Standings::of(&election, keys.iter());
-        let is_met = move |now: &Standings| !now.has_waiting(lease);
+        let is_met = move |now: &Standings| !now.has_waiting(lease) || now.has_joined_after(lease, since);
         let (revision, now) = self.handle.wait_together(identity, prefix, since, wait, summarise, is_met).await?;
-        Ok(now.candidacy(lease, revision))
+        let is_other = now.has_joined_after(lease, since) || self.handle.leases().is_foreign(identity, lease);
+        Ok(now.candidacy(lease, revision).filter(|_| !is_other))
     }
 }
 
@@ -149,6 +150,11 @@ impl Standings {
     /// Whether a session waits behind a leader.
     fn has_waiting(&self, lease: LeaseId) -> bool {
         self.ranking.term.is_some() && self.places.get(&lease).is_some_and(|ahead| *ahead > 0)
+    }
+
+    /// Whether the candidacy of a session began after a revision.
+    fn has_joined_after(&self, lease: LeaseId, revision: Revision) -> bool {
+        self.places.get(&lease).is_some_and(|ahead| self.ranking.line[*ahead].create_revision > revision)
     }
 
     /// Finds the candidacy of a session.

@@ -190,7 +190,8 @@ impl Machine {
         let auth = Arc::clone(&self.auth);
         let rights = auth.rights(identity)?;
         let is_limited = !rights.is_all();
-        let (outcome, written) = self.write(group, rights, |batch, _| command(batch, is_limited))?;
+        let (outcome, written) =
+            self.write(group, Caller { identity, rights }, |batch, _| command(batch, is_limited))?;
         if is_limited {
             self.shared.leases.read().admit(&written.events)?;
         }
@@ -202,7 +203,7 @@ impl Machine {
     fn write(
         &mut self,
         group: &Group,
-        rights: &Rights,
+        Caller { identity, rights }: Caller<'_>,
         command: impl FnOnce(&mut WriteBatch<'_>, &mut Queues) -> Result<Outcome, ReadError>,
     ) -> Result<(Outcome, Written), ReadError> {
         let mut batch = WriteBatch::new(&group.view, &self.shared.leases).proposed_at(group.now_ms);
@@ -210,8 +211,11 @@ impl Machine {
         expiry::end_without_key(&mut batch, &mut self.queues, rights)?;
         let written = batch.finish();
         let is_too_long = |event: &Event| event.is_create() && event.kv.key.len() > USER_KEY_BYTES_MAX;
-        if !rights.is_all() && written.events.iter().any(is_too_long) {
-            return Err(Rejection::RequestTooLarge.into());
+        if !rights.is_all() {
+            if written.events.iter().any(is_too_long) {
+                return Err(Rejection::RequestTooLarge.into());
+            }
+            self.shared.leases.read().permit_records(&written.events, &written.ended, identity, rights)?;
         }
         Ok((outcome, written))
     }
@@ -241,7 +245,7 @@ impl Machine {
         let caller = Caller { identity, rights: of_timer.as_ref().map_or_else(|| auth.rights(identity), Ok)? };
         let required = recipe.permission();
         let is_space_used_up = self.alarms.is_space_used_up();
-        self.write(group, caller.rights, |batch, queues| {
+        self.write(group, caller, |batch, queues| {
             let mut ledger = BatchLedger {
                 batch,
                 queues,
@@ -369,7 +373,8 @@ impl Machine {
         part: impl FnOnce(&mut WriteBatch<'_>, &mut Queues, &BTreeSet<Bytes>) -> Result<(), ReadError>,
     ) -> Result<Outcome, ReadError> {
         let keys = self.shared.leases.read().keys(id).ok_or(Rejection::LeaseNotFound)?;
-        let (outcome, written) = self.write(group, Rights::all(), |batch, queues| {
+        let cluster = Caller { identity: &Identity::cluster(), rights: Rights::all() };
+        let (outcome, written) = self.write(group, cluster, |batch, queues| {
             batch.end_lease(id);
             part(batch, queues, &keys).map(|()| Outcome::LeaseRevoked)
         })?;

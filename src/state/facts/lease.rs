@@ -229,6 +229,31 @@ impl LeaseTable {
         if self.is_foreign(id, identity) { Err(Rejection::LeaseNotFound) } else { Ok(()) }
     }
 
+    /// Checks the events that attach or remove the record of a session. Only the owner of a lease can make it a session. A
+    /// session without its record cannot be renewed, so the removal needs the right to end the lease.
+    pub(crate) fn permit_records(
+        &self,
+        events: &[Event],
+        ended: &[LeaseId],
+        identity: &Identity,
+        rights: &Rights,
+    ) -> Result<(), Rejection> {
+        let ended: BTreeSet<&LeaseId> = ended.iter().collect();
+        for Event { kv, previous, .. } in events {
+            let before = previous.as_ref().map_or(LeaseId::NONE, |previous| previous.lease);
+            let lease_with_record = |id: LeaseId| {
+                let is_moved = before != kv.lease && id.is_some() && is_session_record(&kv.key, id);
+                if is_moved && !ended.contains(&id) { self.leases.get(&id) } else { None }
+            };
+            if lease_with_record(kv.lease).is_some_and(|lease| !lease.owner.is_empty() && !identity.owns(&lease.owner))
+            {
+                return Err(Rejection::PermissionDenied);
+            }
+            lease_with_record(before).map_or(Ok(()), |lease| lease.permit(before, identity, rights))?;
+        }
+        Ok(())
+    }
+
     /// See [`Reader::is_foreign`](crate::Reader::is_foreign).
     pub(crate) fn is_foreign(&self, id: LeaseId, identity: &Identity) -> bool {
         let is_of_another = |lease: &Lease| lease.is_chosen && !lease.owner.is_empty() && !identity.owns(&lease.owner);

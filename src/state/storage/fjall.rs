@@ -21,7 +21,9 @@ use arc_swap::ArcSwap;
 use bytes::Bytes;
 use fjall::compaction::Leveled;
 use fjall::compaction::filter::Factory;
-use fjall::config::{BlockSizePolicy, CompressionPolicy, FilterPolicy, HashRatioPolicy, PinningPolicy};
+use fjall::config::{
+    BlockSizePolicy, CompressionPolicy, FilterPolicy, HashRatioPolicy, PartitioningPolicy, PinningPolicy,
+};
 use fjall::{
     AbstractTree, CompressionType, Database, Keyspace, KeyspaceCreateOptions, PersistMode, Readable, Snapshot,
 };
@@ -133,7 +135,7 @@ fn current_options() -> KeyspaceCreateOptions {
         .data_block_size_policy(BlockSizePolicy::all(large_values::BLOCK_BYTES))
         .data_block_hash_ratio_policy(HashRatioPolicy::all(0.75))
         .filter_block_pinning_policy(PinningPolicy::all(true))
-        .index_block_pinning_policy(PinningPolicy::all(true))
+        .index_block_partitioning_policy(partitioned_index())
         .compaction_strategy(merge_every(6))
 }
 
@@ -142,6 +144,7 @@ fn history_options() -> KeyspaceCreateOptions {
     KeyspaceCreateOptions::default()
         .data_block_size_policy(BlockSizePolicy::all(16 * 1024))
         .filter_policy(FilterPolicy::disabled())
+        .index_block_partitioning_policy(partitioned_index())
         .compaction_strategy(merge_every(16))
 }
 
@@ -153,6 +156,12 @@ fn log_options() -> KeyspaceCreateOptions {
         .data_block_compression_policy(CompressionPolicy::all(CompressionType::Lz4))
         .filter_policy(FilterPolicy::disabled())
         .compaction_strategy(merge_every(4))
+}
+
+/// Divides the index of each table into small blocks. An ingested table never keeps its whole index in memory, whatever the
+/// options (`lsm-tree`: `tree/ingest.rs`). With long keys that index is too large for the cache, so each seek would read it.
+fn partitioned_index() -> PartitioningPolicy {
+    PartitioningPolicy::all(true)
 }
 
 /// Merges the newest tables when there are this many. A higher number makes writes cheaper and reads more expensive.

@@ -15,7 +15,9 @@ use recipes::{
 };
 
 use super::auth::{add_role, add_user, allow, grant_role};
-use super::rig::{Rig, bytes, delete, grant, lock, put, put_leased, put_request, read, revoke, span, txn};
+use super::rig::{
+    Rig, bytes, delete, delete_request, grant, lock, put, put_leased, put_request, read, revoke, span, txn,
+};
 use crate::Outcome;
 
 const LOCK: &str = "/pay/locks/orders/";
@@ -401,6 +403,23 @@ fn deleting_the_own_key_of_a_lease_does_not_end_its_keys_in_other_namespaces() {
 }
 
 #[test]
+fn another_tenant_neither_adds_nor_removes_the_record_of_a_session() {
+    let mut rig = secured();
+    let (owner, tenant) =
+        (subject("o", &[Right::Read, Right::Write], "/"), subject("t", &[Right::Read, Right::Write], "/pay/"));
+    ok(&mut rig, &owner, grant(1));
+    ok(&mut rig, &owner, put_leased("/pay/locks/job/1", 1));
+    denied(&mut rig, &tenant, put_leased("/pay/_sessions/1", 1));
+    ok(&mut rig, &owner, put_leased("/pay/_sessions/1", 1));
+    ok(&mut rig, &owner, put_leased("/private/locks/job/1", 1));
+    for command in [delete("/pay/_sessions/1", ""), delete("/pay/", "/pay0"), put("/pay/_sessions/1", "")] {
+        denied(&mut rig, &tenant, command);
+    }
+    ok(&mut rig, &owner, delete("/private/locks/job/1", ""));
+    ok(&mut rig, &tenant, delete("/pay/", "/pay0"));
+}
+
+#[test]
 fn a_lease_of_a_user_has_few_long_keys() {
     let (mut rig, user) = (secured(), subject("u", &[Right::Read, Right::Write], "/pay/"));
     ok(&mut rig, &user, grant(1));
@@ -421,8 +440,8 @@ fn deleted_keys_cost_a_user_more_than_keys_that_it_reads() {
         ok(&mut rig, &user, put(&format!("/pay/kv/{number}"), ""));
     }
     let ranges = [("/pay/kv/", "/pay/kv0"), ("/pay/x/", "/pay/x0")];
-    let success = ranges.map(|(start, end)| model::Op::Delete(super::rig::delete_request(start, end))).into();
-    let deletes = Command::Txn(model::TxnRequest { success, ..Default::default() });
+    let success = ranges.map(|(start, end)| Op::Delete(delete_request(start, end))).into();
+    let deletes = Command::Txn(TxnRequest { success, ..Default::default() });
     assert_eq!(rig.reply_to(user, deletes.clone()).result, Err(Rejection::RequestTooLarge));
     ok(&mut rig, &Identity::cluster(), deletes);
 }

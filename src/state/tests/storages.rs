@@ -7,9 +7,9 @@ use std::time::Duration;
 use std::{fs, io, thread};
 
 use bytes::Bytes;
-use model::Level;
+use model::{Level, RangeRequest};
 
-use super::rig::{Rig, bytes};
+use super::rig::{Rig, bytes, put, span};
 use crate::{Fault, FjallPlace, Machine, MemoryPlace, MemoryStorage, Options, Storage, StorePlace, format};
 
 fn both(test: impl Fn(&dyn Storage)) {
@@ -417,4 +417,23 @@ fn k22_a_store_that_could_not_be_read_is_looked_through_when_it_is_opened_again(
     // The store was found intact, so the next opening does not check it again.
     fs::write(&table, damaged).unwrap();
     rig.place.open().unwrap().examine().unwrap();
+}
+
+#[cfg(target_os = "linux")]
+#[test]
+fn a_seek_among_long_keys_reads_little() {
+    let bytes_read = || {
+        let counters = std::fs::read_to_string("/proc/thread-self/io").unwrap();
+        counters.lines().find_map(|line| line.strip_prefix("rchar: ")).unwrap().parse::<usize>().unwrap()
+    };
+    let key = |number: usize| format!("{}{number:05}", "k".repeat(4000));
+    let mut rig = Rig::on_disk();
+    rig.apply((0..2500).map(|number| put(&key(number), "")));
+    rig.flush();
+    let (reader, before) = (rig.reader(), bytes_read());
+    for number in (0..2000).step_by(100) {
+        let one = RangeRequest::new(span(&key(number), &key(number + 1)));
+        assert_eq!(reader.range(&one).unwrap().count, 1);
+    }
+    assert!(bytes_read() - before < 4_000_000, "{} bytes", bytes_read() - before);
 }
