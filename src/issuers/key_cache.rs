@@ -94,6 +94,9 @@ impl Inner {
         };
         match keys {
             Ok(keys) => {
+                if keys.is_empty() {
+                    tracing::warn!(source = %self.source, "an issuer has no public key for signatures: members refuse all its tokens");
+                }
                 self.keys.store(Arc::new(keys.replacing(&self.keys.load())));
                 tracing::info!(source = %self.source, "read the keys of an issuer of access tokens");
             }

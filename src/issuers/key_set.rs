@@ -47,16 +47,13 @@ impl KeySet {
     ///
     /// # Errors
     ///
-    /// The reason why the document has no usable key, as a message.
+    /// The reason why the document is no set of keys, as a message. An empty set is valid: the issuer has withdrawn all keys.
     pub(crate) fn parse(document: Bytes) -> Result<Self, String> {
         let Document { keys } = serde_json::from_slice(&document).map_err(|error| error.to_string())?;
         if keys.len() > KEYS_MAX {
             return Err(format!("there are more than {KEYS_MAX} keys"));
         }
         let keys: Vec<Key> = keys.into_iter().filter_map(Key::of).collect();
-        if keys.is_empty() {
-            return Err("there is no public key to verify signatures with".to_owned());
-        }
         Ok(Self { document, keys })
     }
 
@@ -69,6 +66,11 @@ impl KeySet {
             }
         }
         self
+    }
+
+    /// Whether the set has no usable key.
+    pub(crate) const fn is_empty(&self) -> bool {
+        self.keys.is_empty()
     }
 
     /// Whether the keys come from this document.

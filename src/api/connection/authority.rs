@@ -14,7 +14,7 @@ use http::uri::Authority;
 use tokio::io::ReadBuf;
 
 /// Length of a frame head in bytes: length, type, flags, stream.
-const FRAME_HEAD_BYTES: usize = 9;
+pub(super) const FRAME_HEAD_BYTES: usize = 9;
 
 /// Largest frame payload that a client may send here.
 const FRAME_BYTES_MAX: usize = 16 * 1024;
@@ -72,10 +72,10 @@ impl Repair {
             self.ready.unsplit(part);
             return self.passing == 0;
         }
-        let Some(&[high, middle, low, kind, ..]) = self.received.first_chunk::<FRAME_HEAD_BYTES>() else {
+        let Some(head @ &[_, _, _, kind, ..]) = self.received.first_chunk::<FRAME_HEAD_BYTES>() else {
             return false;
         };
-        let length = usize::from(high) << 16 | usize::from(middle) << 8 | usize::from(low);
+        let length = payload_bytes(head);
         if kind != HEADERS || length > FRAME_BYTES_MAX {
             self.passing = FRAME_HEAD_BYTES + length;
             return true;
@@ -96,6 +96,11 @@ impl Repair {
         }
         true
     }
+}
+
+/// The length of a frame without its head.
+pub(super) fn payload_bytes(&[high, middle, low, ..]: &[u8; FRAME_HEAD_BYTES]) -> usize {
+    usize::from(high) << 16 | usize::from(middle) << 8 | usize::from(low)
 }
 
 /// The headers frame with a valid authority; `None` if its own is valid.

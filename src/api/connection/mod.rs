@@ -12,6 +12,7 @@ pub(crate) mod listener;
 pub(crate) mod protocol_sniff;
 pub(crate) mod request_memory;
 pub(crate) mod response_memory;
+mod settings_limit;
 pub(crate) mod unread_body;
 
 use std::io;

@@ -16,6 +16,7 @@ use tokio::time::timeout;
 use crate::connection::activity::Activity;
 use crate::connection::authority::Repair;
 use crate::connection::head_deadline::HeadDeadline;
+use crate::connection::settings_limit::SettingsLimit;
 
 /// The first bytes of every HTTP/2 client.
 const PREFACE: &[u8; 24] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
@@ -34,6 +35,8 @@ pub(crate) struct Opened<S> {
     unread: std::ops::Range<usize>,
     /// Repair of the authority for HTTP/2, until the client has sent a valid one.
     repair: Option<Box<Repair>>,
+    /// Only for HTTP/2.
+    settings_limit: Option<SettingsLimit>,
     /// Deadline for request heads over HTTP/1.
     head_deadline: Option<HeadDeadline>,
     stream: S,
@@ -65,7 +68,8 @@ async fn read_head<S: AsyncRead + Unpin>(mut stream: S) -> io::Result<Opened<S>>
         }
     }
     let repair = (head == *PREFACE).then(Box::default);
-    Ok(Opened { head, unread: 0..filled, repair, head_deadline: None, stream })
+    let settings_limit = repair.is_some().then(SettingsLimit::default);
+    Ok(Opened { head, unread: 0..filled, repair, settings_limit, head_deadline: None, stream })
 }
 
 /// Answers a client that sends plain HTTP to a TLS port, and leaves other connections untouched. HTTP begins with a
@@ -112,6 +116,9 @@ impl<S: AsyncRead + Unpin> AsyncRead for Opened<S> {
         if self.unread.is_empty() {
             let before = buf.filled().len();
             let read = self.poll_read_on(cx, buf);
+            if let Some(limit) = &mut self.settings_limit {
+                limit.receive(&buf.filled()[before..])?;
+            }
             return match &mut self.head_deadline {
                 Some(head_deadline) if read.is_pending() => head_deadline.poll_late(cx),
                 Some(head_deadline) if buf.filled().len() > before => {
@@ -187,6 +194,20 @@ mod tests {
             for cut in 0..=text.len() {
                 let parts = [&text[..cut], &text[cut..]];
                 assert_eq!(read_through(&parts).await.expect("a connection"), text, "cut at {cut}");
+            }
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_burst_of_settings_ends_the_connection_wherever_the_bytes_are_cut() {
+        let settings = [0, 0, 6, 4, 0, 0, 0, 0, 0, 0, 4, 0, 0, 1, 0];
+        // Its payload looks like such a frame.
+        let data = [&[0, 0, 15, 0, 0, 0, 0, 0, 1][..], &settings].concat();
+        for (count, is_admitted) in [(16, true), (17, false)] {
+            let text = [&PREFACE[..], &[&settings[..], &data].concat().repeat(count)].concat();
+            for cut in 0..text.len() {
+                let read = read_through(&[&text[..cut], &text[cut..]]).await;
+                assert_eq!(read.is_ok(), is_admitted, "{count} frames, cut at {cut}");
             }
         }
     }

@@ -113,6 +113,21 @@ async fn unknown_keys_cause_few_requests() {
 }
 
 #[tokio::test]
+async fn an_issuer_can_withdraw_its_last_key() {
+    let web = Web::start().await;
+    let key = Key::new("a", Algorithm::ES256);
+    let issuers = trusting(at(format!("{}/keys", web.url)));
+    web.show("/keys", document(&[&key]));
+    assert!(judge(&issuers, &key.sign(&claims())).await.is_ok());
+    web.show("/keys", document(&[]));
+    pass(Duration::from_secs(31)).await;
+    // A token with an unknown key waits until the keys are read again.
+    for key in [Key::new("b", Algorithm::ES256), key] {
+        assert_eq!(judge(&issuers, &key.sign(&claims())).await, Err(Refusal::UnknownKey));
+    }
+}
+
+#[tokio::test]
 async fn keys_stay_valid_while_their_issuer_is_unreachable() {
     let web = Web::start().await;
     let key = Key::new("a", Algorithm::ES256);
@@ -121,7 +136,7 @@ async fn keys_stay_valid_while_their_issuer_is_unreachable() {
     web.show("/keys", document(&[&key]));
     pass(Duration::from_secs(31)).await;
     assert!(judge(&issuers, &key.sign(&claims())).await.is_ok());
-    for broken in ["no document", "{\"keys\":[]}", &"x".repeat(300 * 1024)] {
+    for broken in ["no document", "{}", &"x".repeat(300 * 1024)] {
         web.show("/keys", broken.to_owned());
         let before = web.asked();
         pass(Duration::from_secs(301)).await;
@@ -184,7 +199,7 @@ fn only_public_keys_for_signatures_are_taken() {
         json!(7),
     ] {
         let document = json!({"keys": [useless]}).to_string();
-        assert!(KeySet::parse(document.into()).is_err(), "{useless}");
+        assert!(KeySet::parse(document.into()).unwrap().is_empty(), "{useless}");
         let document = json!({"keys": [useless, ec.jwk()]}).to_string();
         assert!(KeySet::parse(document.into()).unwrap().find(Some("ec"), Algorithm::ES256).is_some());
     }

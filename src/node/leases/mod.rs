@@ -26,7 +26,7 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::error::{Error, Unavailable};
 use crate::leases::keeper::KeeperHandle;
-use crate::sub_handles::Leases;
+use crate::sub_handles::{AccessControl, Leases};
 
 /// Largest TTL of a lease in seconds (etcd's figure).
 const LEASE_TTL_MAX: i64 = 9_000_000_000;
@@ -126,6 +126,10 @@ impl Leases<'_> {
     /// its stream of keepalives. Without authentication the state may be old, so the leader decides whether the lease exists.
     fn is_renewable(self, identity: &Identity, id: LeaseId) -> Result<bool, Rejection> {
         let auth = self.handle.auth();
+        // A waiting request renews long after its token was checked.
+        if AccessControl::is_withdrawn(identity) {
+            return Err(Rejection::InvalidAuthToken);
+        }
         if auth.is_enabled() && !self.exists_for(identity, id) {
             return auth.current().present_rights(identity).map(|_| false);
         }
