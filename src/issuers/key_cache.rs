@@ -1,17 +1,17 @@
 //! Cache for the keys of an issuer.
 //!
-//! No task refreshes it: each use of a key checks whether a new read is due. At most one read is in progress, and it
-//! continues when its caller stops waiting. Meanwhile the cached keys are used, and they stay if the read fails. Only a
-//! caller that needs an uncached key waits.
+//! From its first use on, a task reads the keys periodically. So an idle member, or one that only serves open streams,
+//! notices a withdrawn key too. At most one read is in progress, and it continues when its caller stops waiting.
+//! Meanwhile the cached keys are used, and they stay if the read fails. Only a caller that needs an uncached key waits.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use jwt::Algorithm;
 use parking_lot::Mutex;
 use tokio::sync::watch as latest;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::key_set::KeySet;
 use crate::key_source::KeySource;
@@ -76,10 +76,22 @@ impl KeyCache {
         if looked.at.is_some_and(|at| at.elapsed() < pause) {
             return None;
         }
+        if looked.at.is_none() {
+            tokio::spawn(refresh(Arc::downgrade(&self.0), self.0.source.refresh_after()));
+        }
         *looked = Looked { at: Some(Instant::now()), is_under_way: true };
         let reading = Reading(Arc::clone(&self.0));
         tokio::spawn(async move { reading.0.read().await });
         Some(reads)
+    }
+}
+
+/// Reads the keys after each `period`, as long as the cache exists.
+async fn refresh(cache: Weak<Inner>, period: Duration) {
+    loop {
+        sleep(period).await;
+        let Some(cache) = cache.upgrade().map(KeyCache) else { return };
+        drop(cache.look(cache.0.source.retry_after()));
     }
 }
 

@@ -128,6 +128,22 @@ async fn an_issuer_can_withdraw_its_last_key() {
 }
 
 #[tokio::test]
+async fn keys_are_read_again_without_a_request() {
+    let web = Web::start().await;
+    let key = Key::new("a", Algorithm::ES256);
+    let issuers = trusting(at(format!("{}/keys", web.url)));
+    web.show("/keys", document(&[&key]));
+    assert!(judge(&issuers, &key.sign(&claims())).await.is_ok());
+    pass(Duration::from_secs(301)).await;
+    let read_again = async {
+        while web.asked() < 2 {
+            tokio::task::yield_now().await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(60), read_again).await.expect("a second read");
+}
+
+#[tokio::test]
 async fn keys_stay_valid_while_their_issuer_is_unreachable() {
     let web = Web::start().await;
     let key = Key::new("a", Algorithm::ES256);
