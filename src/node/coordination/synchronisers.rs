@@ -17,6 +17,9 @@ use crate::coordination::shared_follower::Summary;
 use crate::error::{Error, Unavailable};
 use crate::sub_handles::Barriers;
 
+/// Maximum number of versions of a cyclic barrier's record that a party reads to find the end of its generation.
+const GENERATIONS_BACK_MAX: usize = 16;
+
 /// Outcome of a wait at a barrier.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum WaitOutcome<T> {
@@ -236,7 +239,15 @@ impl Barriers<'_> {
         let decided = self.handle.sessions().while_renewing(&identity, party.lease, decided);
         let (revision, met) = match permission.during(may_arrive, decided).await?? {
             Some((revision, now)) if now.generation > generation => {
-                (revision, WaitOutcome::Decided(ArriveOutcome::Tripped { generation }))
+                let is_lost = Box::pin(self.has_left_early(&identity, &prefix, &party, generation, revision)).await;
+                (
+                    revision,
+                    if is_lost {
+                        WaitOutcome::Lost
+                    } else {
+                        WaitOutcome::Decided(ArriveOutcome::Tripped { generation })
+                    },
+                )
             }
             Some((_, now)) if !now.has(&party) => (self.handle.revision(), WaitOutcome::Lost),
             last => {
@@ -246,5 +257,32 @@ impl Barriers<'_> {
             }
         };
         Ok((revision, place.keep(met)))
+    }
+
+    /// Whether a party was gone before its generation tripped, at `revision` or earlier. One summary can cover both changes, so the history decides.
+    /// A party counts as present if the trip is compacted, or very many generations ago.
+    async fn has_left_early(
+        self,
+        identity: &Identity,
+        prefix: &[u8],
+        party: &KeyValue,
+        generation: u64,
+        mut revision: Revision,
+    ) -> bool {
+        let record = Bytes::from([prefix, b"generation"].concat());
+        let read = |key: &Bytes, revision| {
+            let key = RangeRequest::new(KeyRange::Single(key.clone()));
+            self.handle.range(identity, RangeRequest { revision, serializable: true, ..key })
+        };
+        for _ in 0..GENERATIONS_BACK_MAX {
+            let Ok(found) = read(&record, revision).await else { return false };
+            let is_later = |kv: &&KeyValue| recipes::sync::cycle(&kv.value).is_some_and(|(now, _)| now > generation);
+            let Some(later) = found.kvs.first().filter(is_later) else {
+                let found = read(&party.key, revision).await;
+                return found.is_ok_and(|found| found.kvs.iter().all(|kv| kv.create_revision != party.create_revision));
+            };
+            revision = Revision::new(later.mod_revision.get() - 1);
+        }
+        false
     }
 }
