@@ -117,7 +117,8 @@ impl<S: AsyncRead + Unpin> AsyncRead for Opened<S> {
             let before = buf.filled().len();
             let read = self.poll_read_on(cx, buf);
             if let Some(limit) = &mut self.settings_limit {
-                limit.receive(&buf.filled()[before..])?;
+                // A read that fails must return no bytes.
+                limit.receive(&buf.filled()[before..]).inspect_err(|_| buf.set_filled(before))?;
             }
             return match &mut self.head_deadline {
                 Some(head_deadline) if read.is_pending() => head_deadline.poll_late(cx),
