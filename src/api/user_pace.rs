@@ -1,4 +1,4 @@
-//! Pauses in the work for the streams and waiting reads of one user.
+//! Pauses in the work for the streams and requests of one user.
 //!
 //! One write can wake thousands of them, and each renders its own answer. Together they would occupy the threads for many seconds, and all
 //! other requests would wait. So they pause after each slice of work, and the member serves other clients meanwhile.
@@ -39,7 +39,7 @@ pub(crate) const WAKE_WORK: Duration = Duration::from_micros(50);
 /// Time after its start in which a stream reads its snapshot or the history. Later steps are short, and too many to move each to another thread.
 const STREAM_START: Duration = Duration::from_secs(1);
 
-/// The pace of each user that has streams or waiting reads, over all APIs. Cheap to clone; all clones share the paces.
+/// The pace of each user that has streams or paced requests, over all APIs. Cheap to clone; all clones share the paces.
 #[derive(Clone, Debug, Default)]
 pub struct Paces(Arc<WeakMap<String, Pace>>);
 
@@ -159,12 +159,12 @@ impl Pace {
 
     /// The same response, with each frame of its body as work.
     pub fn stream(self: Arc<Self>, response: Response) -> Response {
-        let started_at = Instant::now() + STREAM_START;
+        let start_ends_at = Instant::now() + STREAM_START;
         response.map(|body| {
             Body::from_stream(futures::stream::unfold(
                 (self, body.into_data_stream()),
                 move |(pace, mut frames)| async move {
-                    let frame = pace.drive(frames.next(), || pace.has_name && Instant::now() < started_at).await?;
+                    let frame = pace.drive(frames.next(), || pace.has_name && Instant::now() < start_ends_at).await?;
                     pace.announce_sending(frame.as_ref().map_or(0, |bytes| bytes.len() as u64)).await;
                     Some((frame, (pace, frames)))
                 },
