@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::RecordBound;
+use crate::stored_json::number_after;
 
 /// Maximum number of places of one claim.
 pub const PLACES_MAX: usize = 64;
@@ -115,10 +116,7 @@ impl ClaimRecord {
 /// Number of permits that a claim with this value takes; one, unless it names a number.
 #[must_use]
 pub fn weight_of(value: &[u8]) -> u32 {
-    let Some(rest) = value.strip_prefix(PERMITS) else { return 1 };
-    let digits = rest.iter().take_while(|byte| byte.is_ascii_digit()).count();
-    let permits = std::str::from_utf8(&rest[..digits]).ok().and_then(|digits| digits.parse().ok());
-    permits.unwrap_or(1).max(1)
+    number_after(PERMITS, value).unwrap_or(1).max(1)
 }
 
 #[cfg(test)]
@@ -157,6 +155,8 @@ mod tests {
         {
             assert_eq!(weight_of(value), 1);
         }
+        let padded = [PERMITS, &[b'0'; 100][..], &b"7}"[..]].concat();
+        assert_eq!(weight_of(&padded), 1, "a long number is not read to its end");
     }
 
     #[test]

@@ -111,12 +111,15 @@ pub trait Ledger {
     /// Whether the lease ends with this key.
     fn ends_with(&self, id: LeaseId, key: &Bytes) -> bool;
 
-    /// The first `limit` keys of `range` in byte order.
+    /// The first `limit` keys of `range` in byte order. The read ends early with the key whose value brings the size of
+    /// all values above `bytes_max`.
+    ///
+    /// Do not read a range in many parts: each read may have to skip all deleted keys in the rest of the range.
     ///
     /// # Errors
     ///
     /// A local failure; pass it on.
-    fn read(&self, range: &KeyRange, limit: usize) -> Result<Vec<KeyValue>, Self::Fault>;
+    fn read(&self, range: &KeyRange, limit: usize, bytes_max: usize) -> Result<Vec<KeyValue>, Self::Fault>;
 
     /// Whether this command has written or deleted the key.
     fn has_written(&self, key: &Bytes) -> bool;

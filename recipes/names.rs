@@ -92,12 +92,6 @@ impl Namespace {
         format!("/{}/_requests/", self.0).into()
     }
 
-    /// Prefix of the keys of all notices to sessions.
-    #[must_use]
-    pub fn notices(&self) -> Bytes {
-        format!("/{}/{NOTICES}", self.0).into()
-    }
-
     /// The key of a notice to a session, on its lease.
     #[must_use]
     pub fn notice_key(&self, session: SessionId) -> Bytes {

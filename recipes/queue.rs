@@ -82,6 +82,11 @@ impl Queue {
         self.blocks.iter().flatten()
     }
 
+    /// Takes the queue apart, so that the caller can free it in steps.
+    pub fn into_contenders(self) -> impl Iterator<Item = Contender> {
+        self.blocks.into_iter().flatten()
+    }
+
     /// Whether a contender has this place.
     #[must_use]
     pub fn contains(&self, create_revision: Revision, key: &[u8]) -> bool {

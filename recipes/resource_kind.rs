@@ -4,6 +4,7 @@
 
 use model::namespace_of;
 
+use crate::config::TIMERS;
 use crate::names::Namespace;
 
 macro_rules! resource_kinds {
@@ -91,9 +92,12 @@ impl ResourceKind {
         matches!(self, Self::Locks | Self::RwLocks | Self::Semaphores | Self::LockSets | Self::Elections)
     }
 
-    /// Whether a claim of this kind can have this key: it is below a resource of the kind, or in no folder of recipes.
+    /// Whether a claim of this kind can have this key: it is below a resource of the kind, or in no folder of recipes, timers
+    /// or plain keys.
     pub(crate) fn admits(self, key: &[u8]) -> bool {
-        self.name_in(key).map_or_else(|| !is_managed(key), |name| name.contains(&b'/'))
+        let is_timer = key.strip_prefix(TIMERS).is_some_and(|rest| rest.starts_with(b"/"));
+        let is_plain = namespace_of(key).is_some_and(|(_, rest)| rest.starts_with(b"kv/"));
+        !is_timer && self.name_in(key).map_or_else(|| !is_plain && !is_managed(key), |name| name.contains(&b'/'))
     }
 
     /// The rest of a key in the folder of this kind.
@@ -122,6 +126,16 @@ pub fn is_managed(key: &[u8]) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn no_claim_is_among_timers_or_plain_keys() {
+        for key in ["/_timers/a/schedules/1f", "/_timers/locks/x/1f", "/a/kv/1f"] {
+            assert!(!ResourceKind::Locks.admits(key.as_bytes()), "{key}");
+        }
+        for key in ["/a/locks/kv/1f", "/a/kvs/1f", "kv/1f"] {
+            assert!(ResourceKind::Locks.admits(key.as_bytes()), "{key}");
+        }
+    }
 
     #[test]
     fn recipes_manage_the_folders_of_their_kinds() {

@@ -3,6 +3,8 @@
 //! A client may write any value to the key of a record, and parsed JSON can need a hundred times the memory of its
 //! text. So each kind of record has a bound, which the records of Quorate never exceed. A larger record is unreadable.
 
+use std::str::FromStr;
+
 use serde::de::DeserializeOwned;
 
 /// Memory of a parsed value in bytes, with its name or with the spare room of its array.
@@ -10,6 +12,9 @@ pub const VALUE_BYTES: usize = 64;
 
 /// Additional memory of a parsed object in bytes: one node of a B-tree.
 pub const OBJECT_BYTES: usize = 576;
+
+/// Length at which [`number_after`] stops: more than any number of 32 bits has.
+const NUMBER_BYTES_MAX: usize = 12;
 
 /// The largest size of a kind of record.
 #[derive(Clone, Copy, Debug)]
@@ -38,6 +43,14 @@ impl RecordBound {
 pub fn json_memory(text: &[u8]) -> usize {
     let (values, objects) = count(text);
     text.len() + values * VALUE_BYTES + objects * OBJECT_BYTES
+}
+
+/// The number of 32 bits after `beginning` at the front of a text. One command can read a number from each key of a long
+/// line, so this function looks at only a few bytes.
+pub(crate) fn number_after<N: FromStr>(beginning: &[u8], text: &[u8]) -> Option<N> {
+    let rest = text.strip_prefix(beginning)?;
+    let length = rest.iter().take(NUMBER_BYTES_MAX).take_while(|byte| matches!(byte, b'0'..=b'9' | b'-')).count();
+    std::str::from_utf8(&rest[..length]).ok()?.parse().ok()
 }
 
 /// Counts the values and the objects in a JSON text. An empty object or array counts as if it had one member.

@@ -6,12 +6,12 @@ use bytes::Bytes;
 use model::{KeyRange, Revision};
 
 use super::item::{Content, Item, ItemMeta, TakenBack};
-use super::keys::{BYTES_MAX, ITEMS_MAX, below, release_key};
+use super::keys::{BYTES_MAX, ITEMS_MAX, REVERTED_MAX, below, release_key};
 use super::write::{REMOVED, Write};
 use crate::Ledger;
 
-/// Number of keys in one read. Each may have the maximum size.
-const KEYS_AT_ONCE: usize = 16;
+/// Longest name of an item that a command reverts, in bytes. Only other clients write longer names.
+const NAME_BYTES_MAX: usize = 2048;
 
 /// Whether nothing of the draft was written or deleted after `since`. A draft that is too large to be published counts
 /// as changed.
@@ -23,20 +23,10 @@ pub(super) fn is_unchanged<L: Ledger>(ledger: &L, set: &[u8], since: Revision) -
     }
     let mut bytes = 0;
     for folder in [&b"items/"[..], b"meta/"] {
-        let (mut range, mut count) = (KeyRange::prefix(below(set, folder)), 0);
-        loop {
-            let keys = ledger.read(&range, KEYS_AT_ONCE)?;
-            count += keys.len();
-            bytes += keys.iter().map(|kv| kv.value.len()).sum::<usize>();
-            if count > ITEMS_MAX || bytes > BYTES_MAX || keys.iter().any(|kv| kv.mod_revision > since) {
-                return Ok(false);
-            }
-            match keys.last() {
-                Some(last) if keys.len() == KEYS_AT_ONCE => {
-                    range = range.rest_from([&last.key[..], b"\0"].concat().into());
-                }
-                _ => break,
-            }
+        let keys = ledger.read(&KeyRange::prefix(below(set, folder)), ITEMS_MAX + 1, BYTES_MAX - bytes)?;
+        bytes += keys.iter().map(|kv| kv.value.len()).sum::<usize>();
+        if keys.len() > ITEMS_MAX || bytes > BYTES_MAX || keys.iter().any(|kv| kv.mod_revision > since) {
+            return Ok(false);
         }
     }
     Ok(true)
@@ -49,6 +39,8 @@ pub(super) struct DraftPart {
     after: Content,
     /// The items that were read.
     known: BTreeSet<String>,
+    /// Size of their values and metadata in bytes.
+    bytes: usize,
 }
 
 impl DraftPart {
@@ -56,11 +48,12 @@ impl DraftPart {
     pub(super) fn read<L: Ledger>(ledger: &L, set: &[u8]) -> Result<Self, L::Fault> {
         let schema = ledger.get(&below(set, b"schema"))?.and_then(|kv| String::from_utf8(kv.value.into()).ok());
         let content = Content { schema, ..Content::default() };
-        Ok(Self { before: content.clone(), after: content, known: BTreeSet::new() })
+        Ok(Self { before: content.clone(), after: content, known: BTreeSet::new(), bytes: 0 })
     }
 
     /// Reverts the release `version`, whose changes are against `base`. It has no effect if another client has deleted
-    /// one of the two, or replaced it by one that is too large.
+    /// one of the two, or replaced it by one with too many changes. A draft that is too large to be published keeps all
+    /// changes. So the work has a bound, and no limit refuses the end of a rollout.
     pub(super) fn take_back<L: Ledger>(
         &mut self,
         ledger: &L,
@@ -69,30 +62,52 @@ impl DraftPart {
         base: u64,
     ) -> Result<TakenBack, L::Fault> {
         let content = |version| -> Result<Option<Content>, L::Fault> {
-            let content = ledger.get(&release_key(set, version))?.and_then(|kv| Content::read(&kv.value));
-            Ok(content.filter(|content| content.items.len() <= ITEMS_MAX))
+            Ok(ledger.get(&release_key(set, version))?.and_then(|kv| Content::read(&kv.value)))
         };
         let (Some(release), Some(base)) = (content(version)?, content(base)?) else { return Ok(TakenBack::default()) };
-        for key in release.difference(&base) {
-            if !self.known.insert(key.to_owned()) {
-                continue;
-            }
-            if let Some(item) = ledger.get(&below(set, format!("items/{key}").as_bytes()))? {
-                let meta = ledger.get(&below(set, format!("meta/{key}").as_bytes()))?;
-                let item = Item::of(&item, meta.as_ref());
-                self.before.items.insert(key.to_owned(), item.clone());
-                self.after.items.insert(key.to_owned(), item);
+        let changed = release.difference(&base);
+        if changed.len() > REVERTED_MAX || changed.iter().any(|key| key.len() > NAME_BYTES_MAX) {
+            return Ok(TakenBack::default());
+        }
+        for key in &changed {
+            self.read_item(ledger, set, key)?;
+            if self.bytes > BYTES_MAX {
+                return Ok(TakenBack {
+                    reverted: Vec::new(),
+                    kept: changed.iter().copied().map(String::from).collect(),
+                });
             }
         }
         Ok(self.after.take_back(&release, &base))
     }
 
-    /// The necessary writes, followed by `more`. Each key is written once.
-    pub(super) fn writes(&self, more: &[Write]) -> Vec<Write> {
+    /// Adds an item of the draft, unless the part has it already.
+    fn read_item<L: Ledger>(&mut self, ledger: &L, set: &[u8], key: &str) -> Result<(), L::Fault> {
+        if !self.known.insert(key.to_owned()) {
+            return Ok(());
+        }
+        let item = ledger.get(&below(set, format!("items/{key}").as_bytes()))?;
+        // Metadata without an item counts too, because a write reads the value that it replaces.
+        let meta = ledger.get(&below(set, format!("meta/{key}").as_bytes()))?;
+        self.bytes += item.iter().chain(&meta).map(|kv| kv.value.len()).sum::<usize>();
+        if let Some(item) = item {
+            let item = Item::of(&item, meta.as_ref());
+            self.before.items.insert(key.to_owned(), item.clone());
+            self.after.items.insert(key.to_owned(), item);
+        }
+        Ok(())
+    }
+
+    /// The necessary writes, followed by `more`. Each key is written once, and only existing keys are deleted.
+    pub(super) fn writes<L: Ledger>(&self, ledger: &L, set: &[u8], more: &[Write]) -> Result<Vec<Write>, L::Fault> {
         let later: BTreeSet<&Bytes> = more.iter().map(|write| &write.key).collect();
-        let mut writes = self.before.writes_to(&self.after, &ItemMeta::default());
-        writes.retain(|write| !later.contains(&write.key));
-        writes.extend_from_slice(more);
-        writes
+        let reverts = self.before.writes_to(&self.after, &ItemMeta::default());
+        let mut writes = Vec::new();
+        for write in reverts.iter().filter(|write| !later.contains(&write.key)).chain(more) {
+            if write.value.is_some() || ledger.get(&below(set, &write.key))?.is_some() {
+                writes.push(write.clone());
+            }
+        }
+        Ok(writes)
     }
 }

@@ -5,7 +5,7 @@ use model::{Revision, wire};
 
 use super::draft::is_unchanged;
 use super::keys::{WRITES_MAX, below, check_set};
-use super::write::{Condition, Write, check_draft_key, check_writes, read_before, write_all};
+use super::write::{Condition, Write, check_draft_key, check_writes, write_all};
 use crate::Ledger;
 use crate::invalid::Invalid;
 
@@ -65,8 +65,15 @@ impl EditDraft {
         {
             return Ok(EditOutcome::DraftChanged);
         }
-        let before = read_before(ledger, &self.set, &self.writes)?;
-        write_all(ledger, &self.set, &self.writes, &before)?;
+        let (mut before, mut effective) = (Vec::new(), Vec::new());
+        for write in &self.writes {
+            let present = ledger.get(&below(&self.set, &write.key))?;
+            if write.value.is_some() || present.is_some() {
+                effective.push(write);
+            }
+            before.push(present.map_or(Revision::ZERO, |kv| kv.mod_revision));
+        }
+        write_all(ledger, &self.set, effective)?;
         Ok(EditOutcome::Edited { before })
     }
 }

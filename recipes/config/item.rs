@@ -195,7 +195,8 @@ impl Content {
     }
 
     /// The keys of items that differ.
-    pub(super) fn difference<'a>(&'a self, other: &'a Self) -> BTreeSet<&'a str> {
+    #[must_use]
+    pub fn difference<'a>(&'a self, other: &'a Self) -> BTreeSet<&'a str> {
         let keys = self.items.keys().chain(other.items.keys());
         keys.filter(|key| self.items.get(*key) != other.items.get(*key)).map(String::as_str).collect()
     }

@@ -14,6 +14,10 @@ pub const ITEMS_MAX: usize = WRITES_MAX / 2;
 /// Maximum sum of the sizes of a draft's values in bytes.
 pub const BYTES_MAX: usize = 16 * 1024 * 1024;
 
+/// Maximum number of items in which a reverted release differs from its base. Other commands wait while the draft
+/// loses these changes.
+pub const REVERTED_MAX: usize = 2000;
+
 /// The default label, which clients follow if they name none.
 pub const LIVE: &str = "live";
 

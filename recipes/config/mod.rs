@@ -42,7 +42,9 @@ pub use edit::{EditDraft, EditOutcome};
 pub use end_rollout_wait::{EndWait, WaitOutcome};
 pub use item::{Content, Item, ItemMeta, TakenBack};
 pub(crate) use keys::timer_key;
-pub use keys::{BYTES_MAX, ITEMS_MAX, LIVE, TIMERS, WRITES_MAX, about_key, number, release_key, version_of_release};
+pub use keys::{
+    BYTES_MAX, ITEMS_MAX, LIVE, REVERTED_MAX, TIMERS, WRITES_MAX, about_key, number, release_key, version_of_release,
+};
 pub use label::{LabelOutcome, MoveLabel};
 pub use publish::{Publish, PublishOutcome, Target};
 pub use rollout::{OnFailure, Plan, Rollout, RolloutState, Scope, Step};

@@ -10,7 +10,7 @@ use super::draft::{DraftPart, is_unchanged};
 use super::keys::{about_key, base, below, check_name, check_set, label_key, latest, release_key};
 use super::rollout::{Plan, Rollout, RolloutState};
 use super::rollout_timer;
-use super::write::{Write, check_writes, read_before, write_all};
+use super::write::{Write, check_writes, write_all};
 use crate::Ledger;
 use crate::invalid::Invalid;
 use crate::permission::RequiredPermission;
@@ -180,15 +180,14 @@ impl Publish {
         if let (Some(base), Some(version)) = (self.base, self.rollback_to) {
             draft.take_back(ledger, set, base, version)?;
         }
-        let writes = draft.writes(&self.writes);
-        let before = read_before(ledger, set, &writes)?;
+        let writes = draft.writes(ledger, set, &self.writes)?;
         let mut rollout = self.rollout(version, forgotten).or(aborted);
         let forgotten = match &mut rollout {
             Some(rollout) => rollout.forget(ledger, set, FORGOTTEN_MAX)?,
             None => Vec::new(),
         };
         let timer = rollout_timer::read(ledger, set)?;
-        write_all(ledger, set, &writes, &before)?;
+        write_all(ledger, set, &writes)?;
         let decimal = Bytes::from(version.to_string());
         ledger.put(release_key(set, version), self.content.clone(), LeaseId::NONE)?;
         ledger.put(about_key(set, version), self.about.clone(), LeaseId::NONE)?;

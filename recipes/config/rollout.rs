@@ -7,14 +7,14 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use model::{Event, EventKind, KeyRange, KeyValue, LeaseId, Revision, wire};
+use model::{Event, EventKind, KeyRange, KeyValue, LeaseId, wire};
 use serde::{Deserialize, Serialize};
 
 use super::draft::DraftPart;
 use super::item::TakenBack;
 use super::keys::{acks_prefix, below, label_key};
 use super::rollout_timer::{self, Timer, Wait};
-use super::write::{Write, read_before, write_all};
+use super::write::{Write, write_all};
 use crate::invalid::Invalid;
 use crate::{Ledger, RecordBound};
 
@@ -27,9 +27,6 @@ const FORGOTTEN_MAX: usize = 2;
 
 /// Size in bytes of acknowledgements after which a command deletes no more of them. Other clients can write large ones.
 const FORGOTTEN_BYTES_MAX: usize = 1024 * 1024;
-
-/// Number of acknowledgements in one read. Each may have the maximum size.
-const ACKS_AT_ONCE: usize = 8;
 
 /// Maximum size of the fields before a rollout's `step`. The label is the only long one.
 const HEAD_BYTES_MAX: usize = 2048;
@@ -170,8 +167,8 @@ pub(super) struct RolloutUpdate {
     pub(super) rollout: Rollout,
     timer: Option<KeyValue>,
     forgotten: Vec<Bytes>,
-    /// The changes that the draft loses, and the revisions of those keys.
-    draft: (Vec<Write>, Vec<Revision>),
+    /// The changes that the draft loses.
+    draft: Vec<Write>,
 }
 
 impl RolloutState {
@@ -308,20 +305,18 @@ impl Rollout {
     /// Up to `most` acknowledgements of earlier rollouts, to be deleted. The limit keeps a single command from deleting
     /// all of them.
     pub(super) fn forget<L: Ledger>(&mut self, ledger: &L, set: &[u8], most: usize) -> Result<Vec<Bytes>, L::Fault> {
-        let (mut next, end) = (below(set, self.forgotten.as_bytes().max(b"acks/")), acks_prefix(set, self.version));
-        let (mut keys, mut bytes) = (Vec::new(), 0);
-        while next != end && keys.len() < most && bytes < FORGOTTEN_BYTES_MAX {
-            let wanted = ACKS_AT_ONCE.min(most - keys.len());
-            let acks = ledger.read(&KeyRange::Span { start: next, end: end.clone() }, wanted)?;
-            next = match acks.last() {
-                Some(last) if acks.len() == wanted => [&last.key[..], b"\0"].concat().into(),
-                _ => end.clone(),
-            };
-            bytes += acks.iter().map(|kv| kv.key.len() + kv.value.len()).sum::<usize>();
-            keys.extend(acks.into_iter().map(|kv| kv.key));
+        let (start, end) = (below(set, self.forgotten.as_bytes().max(b"acks/")), acks_prefix(set, self.version));
+        if start == end {
+            return Ok(Vec::new());
         }
+        let acks = ledger.read(&KeyRange::Span { start, end: end.clone() }, most, FORGOTTEN_BYTES_MAX)?;
+        let bytes: usize = acks.iter().map(|kv| kv.value.len()).sum();
+        let next = match acks.last() {
+            Some(last) if acks.len() == most || bytes > FORGOTTEN_BYTES_MAX => below(&last.key, b"\0"),
+            _ => end,
+        };
         self.forgotten = String::from_utf8_lossy(&next[set.len()..]).into_owned();
-        Ok(keys)
+        Ok(acks.into_iter().map(|kv| kv.key).collect())
     }
 
     /// The timer that it needs, if it waits for a time.
@@ -379,17 +374,15 @@ impl RolloutUpdate {
         if matches!(rollout.state, RolloutState::RolledBack | RolloutState::Aborted) {
             let mut draft = DraftPart::read(ledger, set)?;
             rollout.leave(ledger, set, &mut draft)?;
-            writes = draft.writes(&[]);
+            writes = draft.writes(ledger, set, &[])?;
         }
-        let before = read_before(ledger, set, &writes)?;
         let forgotten = rollout.forget(ledger, set, FORGOTTEN_MAX)?;
-        Ok(Self { rollout, timer: rollout_timer::read(ledger, set)?, forgotten, draft: (writes, before) })
+        Ok(Self { rollout, timer: rollout_timer::read(ledger, set)?, forgotten, draft: writes })
     }
 
     /// Writes them all.
     pub(super) fn write<L: Ledger>(&self, ledger: &mut L, set: &[u8]) -> Result<(), L::Fault> {
-        let (writes, before) = &self.draft;
-        write_all(ledger, set, writes, before)?;
+        write_all(ledger, set, &self.draft)?;
         self.forgotten.iter().try_for_each(|key| ledger.delete(key))?;
         self.rollout.write(ledger, set, self.timer.as_ref())
     }

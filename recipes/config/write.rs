@@ -83,30 +83,20 @@ pub(super) fn check_writes(set: &[u8], writes: &[Write]) -> Result<(), Invalid> 
     if distinct.len() == writes.len() { Ok(()) } else { Err(Invalid::WrittenTwice) }
 }
 
-/// The revisions of the last writes of the keys in `writes`; zero for missing keys.
-pub(super) fn read_before<L: Ledger>(ledger: &L, set: &[u8], writes: &[Write]) -> Result<Vec<Revision>, L::Fault> {
-    let revision =
-        |write: &Write| Ok(ledger.get(&below(set, &write.key))?.map_or(Revision::ZERO, |kv| kv.mod_revision));
-    writes.iter().map(revision).collect()
-}
-
-/// Executes `writes` on keys whose last writes were at the revisions in `before`.
-pub(super) fn write_all<L: Ledger>(
+/// Executes `writes`. The keys that they delete must exist.
+pub(super) fn write_all<'w, L: Ledger>(
     ledger: &mut L,
     set: &[u8],
-    writes: &[Write],
-    before: &[Revision],
+    writes: impl IntoIterator<Item = &'w Write>,
 ) -> Result<(), L::Fault> {
     let mut has_deleted = false;
-    for (write, before) in writes.iter().zip(before) {
+    for write in writes {
         let key = below(set, &write.key);
-        match &write.value {
-            Some(value) => ledger.put(key, value.clone(), LeaseId::NONE)?,
-            None if *before > Revision::ZERO => {
-                ledger.delete(&key)?;
-                has_deleted = true;
-            }
-            None => {}
+        if let Some(value) = &write.value {
+            ledger.put(key, value.clone(), LeaseId::NONE)?;
+        } else {
+            ledger.delete(&key)?;
+            has_deleted = true;
         }
     }
     // A deletion that frees space is not refused because of this note. Nothing can be published meanwhile.

@@ -5,12 +5,15 @@ use model::KeyValue;
 use serde::{Deserialize, Serialize};
 
 use crate::RecordBound;
+use crate::stored_json::number_after;
 
 /// Part of the keys of candidates, after the prefix of the election.
 pub(super) const CANDIDATES: &[u8] = b"candidates/";
 
-/// Bound of the line of JSON in a candidate's value: a priority, and a media type of 256 bytes. It is low, because one
-/// command can read all candidates.
+/// Beginning of a candidate's value, before its priority.
+const PRIORITY: &[u8] = b"{\"priority\":";
+
+/// Bound of the line of JSON in a candidate's value: a priority, and a media type of 256 bytes.
 const LINE_BOUND: RecordBound = RecordBound { bytes: 640, values: 8 };
 
 /// Value of a candidate's key.
@@ -28,14 +31,15 @@ pub struct Candidate {
 }
 
 impl Candidate {
-    /// The candidate in the value of a key. A foreign value counts as a proclamation without priority.
+    /// The candidate in the value of a key. A foreign value counts as a proclamation.
     #[must_use]
     pub fn read(stored: &Bytes) -> Self {
         let line = stored.iter().take(LINE_BOUND.bytes).position(|byte| *byte == b'\n');
         let known = line.and_then(|end| Some((end, LINE_BOUND.read::<Self>(&stored[..end])?)));
+        let priority = priority_in(stored);
         match known {
-            Some((end, candidate)) => Self { value: stored.slice(end + 1..), ..candidate },
-            None => Self { value: stored.clone(), ..Self::default() },
+            Some((end, candidate)) => Self { priority, value: stored.slice(end + 1..), ..candidate },
+            None => Self { priority, value: stored.clone(), content_type: None },
         }
     }
 
@@ -54,5 +58,10 @@ pub(crate) fn priority_of(kv: &KeyValue) -> Option<i32> {
     let (folder, name) = kv.key.split_at(kv.key.iter().rposition(|byte| *byte == b'/')? + 1);
     let is_candidacy =
         folder.ends_with(CANDIDATES) && kv.lease.is_some() && name == format!("{:x}", kv.lease.get()).as_bytes();
-    is_candidacy.then(|| Candidate::read(&kv.value).priority)
+    is_candidacy.then(|| priority_in(&kv.value))
+}
+
+/// The priority at the front of a candidate's value, or zero. One command can read all candidates, so it parses no JSON.
+pub(super) fn priority_in(stored: &[u8]) -> i32 {
+    number_after(PRIORITY, stored).unwrap_or(0)
 }

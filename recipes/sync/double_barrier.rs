@@ -22,6 +22,9 @@ use crate::permission::{Owner, RequiredPermission};
 use crate::session::check_lease;
 use crate::{Ledger, Session, contender_key};
 
+/// Part of the keys of parties, after the prefix of the barrier.
+const WAITERS: &[u8] = b"waiters/";
+
 /// Enters a round, or returns the state of the round that the session has entered.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Enter {
@@ -129,7 +132,7 @@ impl Round {
 }
 
 fn waiters(prefix: &Bytes) -> Bytes {
-    below(prefix, b"waiters/")
+    below(prefix, WAITERS)
 }
 
 fn ready_key(prefix: &Bytes) -> Bytes {
@@ -196,7 +199,8 @@ impl Enter {
             return Ok(EnterOutcome::Full { generation });
         }
         let begins = present == 0 || generation == 0;
-        let round = Round { generation: generation + u64::from(begins), count, ready: round.ready };
+        // A client can write any number into the record.
+        let round = Round { generation: generation.wrapping_add(u64::from(begins)), count, ready: round.ready };
         let party = write_party(ledger, &self.session, key, Bytes::new())?;
         let (generation, present) = (round.generation, present + 1);
         if present as u64 == count {
@@ -224,7 +228,7 @@ impl Leave {
     }
 
     pub(crate) const fn permission(&self) -> RequiredPermission<'_> {
-        RequiredPermission::of(Owner::Session(self.lease))
+        RequiredPermission::of(Owner::Contender { prefix: &self.prefix, folder: WAITERS, lease: self.lease })
     }
 
     pub(crate) fn apply<L: Ledger>(&self, ledger: &mut L) -> Result<LeaveOutcome, L::Fault> {

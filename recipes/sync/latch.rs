@@ -102,7 +102,7 @@ fn status<L: Ledger>(ledger: &L, key: &Bytes) -> Result<Option<(KeyValue, u64, u
 
 /// The parties that one command deletes, the oldest first, and whether there are more.
 fn parties<L: Ledger>(ledger: &L, prefix: &Bytes) -> Result<(Vec<KeyValue>, bool), L::Fault> {
-    let mut parties = ledger.read(&KeyRange::prefix(prefix.clone()), PARTIES_AT_ONCE + 1)?;
+    let mut parties = ledger.read(&KeyRange::prefix(prefix.clone()), PARTIES_AT_ONCE + 1, usize::MAX)?;
     let has_more = parties.len() > PARTIES_AT_ONCE;
     parties.truncate(PARTIES_AT_ONCE);
     parties.sort_by_key(|party| party.create_revision);

@@ -20,7 +20,7 @@ use std::cmp::Reverse;
 use bytes::Bytes;
 use model::{KeyValue, LeaseId, Revision, namespace_of, wire};
 
-use super::candidate::{CANDIDATES, Candidate};
+use super::candidate::{CANDIDATES, Candidate, priority_in};
 use super::keys::{NoSession, absent, below, write};
 use super::succession::{positions, successor};
 use crate::invalid::{Invalid, check_key};
@@ -57,9 +57,7 @@ impl Ranking {
                 line.push(kv.clone());
             }
         }
-        line.sort_by_cached_key(|kv| {
-            (Reverse(Candidate::read(&kv.value).priority), kv.create_revision, kv.key.clone())
-        });
+        line.sort_by_cached_key(|kv| (Reverse(priority_in(&kv.value)), kv.create_revision, kv.key.clone()));
         let leader = leadership.and_then(|led| Some((line.iter().position(|kv| kv.lease == led.lease)?, led)));
         let Some((at, led)) = leader else { return Self { line, ..Self::default() } };
         line[..=at].rotate_right(1);
@@ -225,7 +223,7 @@ impl Nominate {
         }
         let (leader, term) = leader(ledger, &self.prefix)?.unzip();
         let created = before.map_or_else(|| ledger.revision(), |kv| kv.create_revision);
-        let own = (Reverse(Candidate::read(&self.value).priority), created, &key[..]);
+        let own = (Reverse(priority_in(&self.value)), created, &key[..]);
         let waits = |other: &[u8]| other != own.2 && leader.as_ref().is_none_or(|leader| leader.key != other);
         let folder = below(&self.prefix, CANDIDATES);
         let ahead =
@@ -279,7 +277,7 @@ impl StepDown {
     }
 
     pub(crate) const fn permission(&self) -> RequiredPermission<'_> {
-        RequiredPermission::of(Owner::Session(self.lease))
+        RequiredPermission::of(Owner::Contender { prefix: &self.prefix, folder: CANDIDATES, lease: self.lease })
     }
 
     pub(crate) fn apply<L: Ledger>(&self, ledger: &mut L) -> Result<StepDownOutcome, L::Fault> {
@@ -382,7 +380,7 @@ impl Announce {
         let Some(leader) = leader.filter(|_| term == Some(self.term)) else {
             return Ok(AnnounceOutcome::NotLeader { term });
         };
-        let priority = Candidate::read(&leader.value).priority;
+        let priority = priority_in(&leader.value);
         let value = Candidate { priority, ..Candidate::read(&self.value) }.write();
         let leader = write(ledger, Some(&leader), leader.key.clone(), value, leader.lease)?;
         Ok(AnnounceOutcome::Announced { leader })

@@ -238,9 +238,15 @@ impl Ledger for MemoryLedger {
         false
     }
 
-    fn read(&self, range: &KeyRange, limit: usize) -> Result<Vec<KeyValue>, Infallible> {
+    fn read(&self, range: &KeyRange, limit: usize, bytes_max: usize) -> Result<Vec<KeyValue>, Infallible> {
         self.assert_no_write_yet();
-        Ok(self.range(range).take(limit).cloned().collect())
+        let mut bytes = 0;
+        let fits = |kv: &&KeyValue| {
+            let fits = bytes <= bytes_max;
+            bytes += kv.value.len();
+            fits
+        };
+        Ok(self.range(range).take(limit).take_while(fits).cloned().collect())
     }
 
     fn has_written(&self, key: &Bytes) -> bool {

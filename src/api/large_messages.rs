@@ -160,7 +160,7 @@ impl LargeMessages {
             // A message waits for the share of its user without the turn of the address, which other users need.
             let turn_of_user = share.turn().await;
             let turn = shared.memory.turn_of_large().await;
-            let (count, encoded) = pace.run_large(async { shared.encode(make()).await }).await?;
+            let (count, encoded) = pace.run_large(async { shared.encode(make(), &pace).await }).await?;
             Ok::<_, Status>((count, turn_of_user.admit(turn.admit(encoded).await).await))
         }));
         let (count, encoded) = encoding.await.map_err(|_| Status::internal("a message was not encoded"))??;
@@ -180,11 +180,11 @@ impl LargeMessages {
 
 impl Shared {
     /// The number of the messages, and their bytes for the client.
-    async fn encode<M: Message>(&self, messages: VecDeque<M>) -> Result<(usize, Bytes), Status> {
+    async fn encode<M: Message>(&self, messages: VecDeque<M>, pace: &Arc<Pace>) -> Result<(usize, Bytes), Status> {
         let mut parts = Vec::new();
         for message in messages {
             parts.push(match &self.json {
-                Some(json) => json.of_frame(frame(message, None)?).await?,
+                Some(json) => json.of_frame(frame(message, None)?, pace).await?,
                 None => frame(message, self.compression)?,
             });
         }

@@ -17,8 +17,8 @@ const MESSAGE_BYTES_MAX: usize = 1_572_864 + 512 * 1024;
 pub struct Options {
     /// Largest gRPC message of a client in bytes. Larger watch responses are fragmented.
     pub message_bytes_max: usize,
-    /// Maximum number of concurrent HTTP/2 streams of a connection. As in etcd, the default is no limit: jetcd opens a
-    /// stream for each watcher.
+    /// Maximum number of concurrent HTTP/2 streams of a connection. As in etcd, the default is `u32::MAX`: jetcd opens a
+    /// stream for each watcher. The server has its own limit for this value, which is lower while authentication is on.
     pub max_concurrent_streams: u32,
     /// Maximum number of concurrent connections over all listeners. At the limit, an unused connection is closed for a
     /// new one. If all are in use, the new one is refused. The process's limit of open files, minus those of the store,

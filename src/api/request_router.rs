@@ -80,6 +80,11 @@ impl RequestRouter {
         &self.caller.activity
     }
 
+    /// Whether authentication is on.
+    pub(crate) fn needs_authentication(&self) -> bool {
+        self.routes.handle.auth().is_enabled()
+    }
+
     /// Sets the caller of the requests.
     pub(crate) fn to(self, caller: Caller) -> Self {
         Self { caller, ..self }
@@ -99,10 +104,11 @@ impl Service<Request<Incoming>> for RequestRouter {
 
     fn call(&self, mut request: Request<Incoming>) -> Answer {
         let routes = &*self.routes;
-        self.caller.mark(&mut request, || routes.handle.auth().is_enabled());
+        let needs_authentication = self.needs_authentication();
+        self.caller.mark(&mut request, needs_authentication);
         let (request_memory, response_memory) = self.caller.memory.of(&self.caller.activity);
         let active_request = self.caller.activity.begin().counted(request_memory);
-        let part = response_memory.of_request();
+        let part = response_memory.of_request(needs_authentication);
         let speaks_grpc = matches!(self.apis, ServedApis::Everything | ServedApis::Grpc) && is_grpc(&request);
         let protocol = if speaks_grpc { Protocol::Grpc } else { Protocol::Http };
         let span = routes.traces.as_ref().and_then(|traces| traces.begin(&request, protocol));

@@ -65,18 +65,14 @@ impl Server {
         let (calls, versions) = (metrics.calls.clone(), metrics.client_versions.clone());
         let context =
             ServiceContext::new(handle.clone(), calls, versions, draining.clone(), rates, paces.clone(), &options);
-        let services = Arc::new(Services::new(context));
+        let services = Arc::new(Services::new(context.clone()));
         let (traffic, requests) = (metrics.traffic.clone(), metrics.requests.clone());
         let monitoring = ops::router(handle.clone(), metrics);
         let rest = rest(handle.clone(), draining.clone(), user_rates, paces, requests, &options);
         let mut http = monitoring.clone().merge(rest);
         if options.serves_gateway {
-            http = http.merge(gateway::router(
-                handle.clone(),
-                Arc::clone(&services),
-                traffic.clone(),
-                options.message_bytes_max,
-            ));
+            http =
+                http.merge(gateway::router(context, Arc::clone(&services), traffic.clone(), options.message_bytes_max));
         }
         let http = guarded(http, &handle, &options);
         let router = RequestRouter::new(handle, services, http, monitoring, traffic, &options);

@@ -52,8 +52,21 @@ pub struct Pace {
     pause: Semaphore,
     /// Its holder encodes a large message.
     large: Semaphore,
+    /// Its holder converts a large message from or to JSON.
+    pub(crate) conversion: Arc<Semaphore>,
     /// Whether the user is authenticated.
     has_name: bool,
+}
+
+/// The way in which one poll of a future runs. Each way waits for a pause that is due.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Step {
+    /// At the same time as other steps of the user.
+    Concurrent,
+    /// With the turn of the user, so one at a time.
+    Exclusive,
+    /// With the turn of the user, while another thread runs the other tasks.
+    BesideOtherTasks,
 }
 
 impl Paces {
@@ -62,7 +75,8 @@ impl Paces {
     pub fn of(&self, user: &str) -> Arc<Pace> {
         self.0.get_or_create(user, || {
             let work = Mutex::new((Duration::ZERO, Instant::now()));
-            Arc::new(Pace { work, pause: Semaphore::new(1), large: Semaphore::new(1), has_name: !user.is_empty() })
+            let (pause, large, conversion) = (Semaphore::new(1), Semaphore::new(1), Arc::new(Semaphore::new(1)));
+            Arc::new(Pace { work, pause, large, conversion, has_name: !user.is_empty() })
         })
     }
 
@@ -74,7 +88,7 @@ impl Paces {
         }
         let pace = self.of(user);
         // On the heap, because each request has this future.
-        let answer = Box::pin(pace.drive(request, || false)).await;
+        let answer = Box::pin(pace.drive(request, || Step::Concurrent)).await;
         pace.count_ahead(WAKE_WORK);
         answer
     }
@@ -83,7 +97,8 @@ impl Paces {
 impl Pace {
     /// Runs a request that waits, or that may take long. Such requests of a user work one at a time, because each can move its work to another thread.
     pub async fn run(&self, request: impl Future<Output = Response>) -> Response {
-        let response = self.drive(request, || true).await;
+        let step = if self.has_name { Step::BesideOtherTasks } else { Step::Exclusive };
+        let response = self.drive(request, || step).await;
         self.announce_sending(response.body().size_hint().lower()).await;
         response
     }
@@ -133,17 +148,18 @@ impl Pace {
         self.count(now, now + work);
     }
 
-    /// Runs a future. Each of its polls counts as work, and waits for a pause that is due.
-    async fn drive<T>(&self, future: impl Future<Output = T>, is_exclusive: impl Fn() -> bool) -> T {
+    /// Runs a future. Each of its polls counts as work, and runs in the way that `next_step` returns.
+    async fn drive<T>(&self, future: impl Future<Output = T>, next_step: impl Fn() -> Step) -> T {
         let mut future = pin!(future);
         loop {
-            let is_exclusive = is_exclusive();
+            let step = next_step();
+            let is_exclusive = step != Step::Concurrent;
             let turn = if is_exclusive || self.pause_due().is_some() { self.turn().await } else { None };
             let turn = turn.filter(|_| is_exclusive);
             let begun = Instant::now();
             let polled = poll_fn(|context| {
                 let mut poll = || future.as_mut().poll(context);
-                Poll::Ready(if is_exclusive && self.has_name { beside_other_tasks(poll) } else { poll() })
+                Poll::Ready(if step == Step::BesideOtherTasks { beside_other_tasks(poll) } else { poll() })
             })
             .await;
             self.count(begun, Instant::now());
@@ -159,13 +175,18 @@ impl Pace {
 
     /// The same response, with each frame of its body as work.
     pub fn stream(self: Arc<Self>, response: Response) -> Response {
-        let start_ends_at = Instant::now() + STREAM_START;
+        let (has_name, start_ends_at) = (self.has_name, Instant::now() + STREAM_START);
+        let next_step =
+            move || if has_name && Instant::now() < start_ends_at { Step::BesideOtherTasks } else { Step::Concurrent };
         response.map(|body| {
             Body::from_stream(futures::stream::unfold(
                 (self, body.into_data_stream()),
                 move |(pace, mut frames)| async move {
-                    let frame = pace.drive(frames.next(), || pace.has_name && Instant::now() < start_ends_at).await?;
+                    let frame = pace.drive(frames.next(), next_step).await?;
                     pace.announce_sending(frame.as_ref().map_or(0, |bytes| bytes.len() as u64)).await;
+                    if pace.has_name {
+                        pace.count_ahead(WAKE_WORK);
+                    }
                     Some((frame, (pace, frames)))
                 },
             ))
@@ -207,11 +228,11 @@ mod tests {
         let (paces, begun) = (Paces::default(), Instant::now());
         let busy = paces.of("busy");
         busy.count(begun, begun + SLICE / 2);
-        assert_eq!(paces.of("busy").drive(async { 7 }, || true).now_or_never(), Some(7));
+        assert_eq!(paces.of("busy").drive(async { 7 }, || Step::Exclusive).now_or_never(), Some(7));
         busy.count(begun, begun + SLICE);
-        assert_eq!(paces.of("busy").drive(async { 7 }, || true).now_or_never(), None);
-        assert_eq!(paces.of("other").drive(async { 7 }, || true).now_or_never(), Some(7));
-        futures::future::join_all((0..1000).map(|_| busy.drive(async {}, || true))).await;
+        assert_eq!(paces.of("busy").drive(async { 7 }, || Step::Exclusive).now_or_never(), None);
+        assert_eq!(paces.of("other").drive(async { 7 }, || Step::Exclusive).now_or_never(), Some(7));
+        futures::future::join_all((0..1000).map(|_| busy.drive(async {}, || Step::Exclusive))).await;
         assert!(begun.elapsed() >= SLICE / WORK_PER_PAUSE && begun.elapsed() < SLICE, "one pause for all");
     }
 
@@ -249,7 +270,7 @@ mod tests {
         pace.count_ahead(SLICE);
         let mut unread = Box::pin(Arc::clone(&pace).announce_for_stream(WAKE_WORK));
         assert!((&mut unread).now_or_never().is_none());
-        tokio::time::timeout(Duration::from_secs(60), pace.drive(async {}, || true)).await.expect("a turn");
+        tokio::time::timeout(Duration::from_secs(60), pace.drive(async {}, || Step::Exclusive)).await.expect("a turn");
     }
 
     #[tokio::test(start_paused = true)]
@@ -263,12 +284,22 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
+    async fn small_events_for_many_streams_of_an_authenticated_user_come_with_pauses() {
+        for user in ["", "busy"] {
+            let (pace, begun) = (Paces::default().of(user), Instant::now());
+            let event = || Arc::clone(&pace).stream(Response::new(Body::from("event"))).into_body();
+            futures::future::join_all((0..1000).map(|_| axum::body::to_bytes(event(), usize::MAX))).await;
+            assert_eq!(begun.elapsed().is_zero(), user.is_empty());
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
     async fn work_with_long_gaps_needs_no_pause() {
         let (pace, begun) = (Paces::default().of("light"), Instant::now());
         for at in (0..100).map(|number| begun + 2 * SLICE * number) {
             pace.count(at, at + SLICE / 2);
         }
         assert_eq!(pace.pause_due(), None);
-        pace.drive(sleep(SLICE), || true).await;
+        pace.drive(sleep(SLICE), || Step::Exclusive).await;
     }
 }

@@ -45,9 +45,8 @@ impl KeyCache {
         Self(Arc::new(Inner { source, keys, looked, reads }))
     }
 
-    /// Returns the cached keys. If a new read is due, it begins in the background.
+    /// Returns the cached keys.
     pub(crate) fn current(&self) -> Arc<KeySet> {
-        drop(self.look(self.0.source.refresh_after()));
         self.0.keys.load_full()
     }
 
@@ -66,7 +65,7 @@ impl KeyCache {
     }
 
     /// Begins a read unless the last one began less than `pause` ago. Returns a receiver for the end of the read in
-    /// progress.
+    /// progress. The first read starts the periodic ones.
     fn look(&self, pause: Duration) -> Option<latest::Receiver<u64>> {
         let mut looked = self.0.looked.lock();
         let reads = self.0.reads.subscribe();
@@ -91,7 +90,7 @@ async fn refresh(cache: Weak<Inner>, period: Duration) {
     loop {
         sleep(period).await;
         let Some(cache) = cache.upgrade().map(KeyCache) else { return };
-        drop(cache.look(cache.0.source.retry_after()));
+        drop(cache.look(Duration::ZERO));
     }
 }
 

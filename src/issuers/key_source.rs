@@ -60,7 +60,7 @@ impl KeySource {
         }
     }
 
-    /// Minimum time between two reads, even for unknown keys, so that no client can make this service flood the issuer.
+    /// Minimum time from a read to one for an unknown key, so that no client can make this service flood the issuer.
     pub(crate) const fn retry_after(&self) -> Duration {
         match self {
             Self::File(_) => Duration::from_secs(1),

@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use jwt::errors::ErrorKind;
 use jwt::{Algorithm, Header};
-use serde::Deserialize;
+use serde::{Deserialize, Deserializer};
 use thiserror::Error;
 
 /// Longest token in bytes.
@@ -72,10 +72,13 @@ pub struct Place {
     /// The namespace.
     pub ns: String,
     /// Kinds of resources. `None` for all kinds.
+    #[serde(default, deserialize_with = "not_null")]
     pub kinds: Option<Vec<String>>,
     /// Prefix of the names. `None` for all names.
+    #[serde(default, deserialize_with = "not_null")]
     pub prefix: Option<String>,
     /// Allowed verbs. `None` for all that the scopes allow.
+    #[serde(default, deserialize_with = "not_null")]
     pub verbs: Option<Vec<String>>,
 }
 
@@ -114,7 +117,13 @@ pub(crate) struct Claims {
     exp: u64,
     iat: Option<u64>,
     scope: Option<String>,
+    #[serde(default, deserialize_with = "not_null")]
     coord: Option<Vec<Place>>,
+}
+
+/// Reads a field that narrows a token. It refuses `null`, because an issuer may write that for an empty list, which allows nothing.
+fn not_null<'de, D: Deserializer<'de>, T: Deserialize<'de>>(field: D) -> Result<Option<T>, D::Error> {
+    T::deserialize(field).map(Some)
 }
 
 /// Checks the header of a token. Other fields, above all named keys, are ignored.

@@ -150,6 +150,12 @@ impl Identity {
         lease_owner.strip_prefix(&*self.owner()).is_some_and(|digest| digest.len() == digits)
     }
 
+    /// Whether it is a user of the auth store.
+    #[must_use]
+    pub const fn is_user(&self) -> bool {
+        !self.user.is_empty() && self.grant.is_none()
+    }
+
     /// Whether it is the cluster itself.
     #[must_use]
     pub fn is_cluster(&self) -> bool {

@@ -59,15 +59,12 @@ impl KeySet {
         self.span_at(key).is_some()
     }
 
-    /// Whether all of `keys` are in the set. It looks up at most one key for each span, not all of them.
+    /// Whether one of `keys` is in the set. It looks up one key for each span, not all of them.
     #[must_use]
-    pub fn covers_all(&self, keys: &BTreeSet<Bytes>) -> bool {
-        let mut next = keys.first();
-        while let Some(key) = next {
-            let Some((_, end)) = self.span_at(key) else { return false };
-            next = end.as_ref().and_then(|end| keys.range::<Bytes, _>(end..).next());
-        }
-        true
+    pub fn covers_any(&self, keys: &BTreeSet<Bytes>) -> bool {
+        self.spans.iter().any(|(start, end)| {
+            keys.range::<Bytes, _>(start..).next().is_some_and(|key| end.as_ref().is_none_or(|end| key < end))
+        })
     }
 
     /// Whether any key of `range` is in the set.

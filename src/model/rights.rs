@@ -129,13 +129,13 @@ impl Rights {
         granted(self.is_root || self.keys[right as usize].covers_key(key))
     }
 
-    /// Checks a right to all of `keys`. The duration depends on the number of granted ranges, and hardly on the number of keys.
+    /// Checks a right to at least one of `keys`. The duration depends on the number of granted ranges, and hardly on the number of keys.
     ///
     /// # Errors
     ///
     /// [`Rejection::PermissionDenied`].
-    pub fn may_with_all(&self, right: Right, keys: &BTreeSet<Bytes>) -> Result<(), Rejection> {
-        granted(self.is_root || self.keys[right as usize].covers_all(keys))
+    pub fn may_with_any(&self, right: Right, keys: &BTreeSet<Bytes>) -> Result<(), Rejection> {
+        granted(self.is_root || self.keys[right as usize].covers_any(keys))
     }
 
     /// Those of `keys` to which the client has none of these rights, in ascending order. It skips each granted range in one step.

@@ -1,16 +1,16 @@
 //! Limit on the keys that this member keeps in memory for the streams and the waiting requests of one user. Without authentication, all clients
 //! are one user. The keys of a follower that requests share count for their namespace instead.
 
-use std::any::Any;
+use std::any::{Any, TypeId};
 use std::collections::BTreeMap;
-use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use tokio::sync::OwnedSemaphorePermit;
+use tokio::sync::{OnceCell, OwnedSemaphorePermit};
 
 use crate::keyed_semaphore::KeyedSemaphore;
 use crate::memory_budget::{MemoryBudget, MemoryReservation};
+use crate::weak_map::WeakMap;
 
 /// Maximum size of these keys and their values in bytes. Above it, a user cannot follow further keys.
 const BYTES_MAX: usize = if cfg!(test) { 1024 * 1024 } else { 256 * 1024 * 1024 };
@@ -18,24 +18,21 @@ const BYTES_MAX: usize = if cfg!(test) { 1024 * 1024 } else { 256 * 1024 * 1024 
 /// Memory of a key beside its name and value.
 pub(crate) const KEY_BYTES: usize = 200;
 
-/// Memory budgets of the users that follow keys.
+/// The inbox of a shared follower. Its type depends on the summary.
+pub(crate) type AnyInbox = Box<dyn Any + Send + Sync>;
+
+/// Memory budgets of the users that follow keys, and the followers that requests share.
 #[derive(Debug)]
 pub(crate) struct FollowedKeys {
     users: Mutex<BTreeMap<String, MemoryBudget>>,
     long_reads: KeyedSemaphore,
-    /// The inboxes of the shared followers, by the prefixes of their keys.
-    shared: Mutex<BTreeMap<Bytes, Weak<dyn Any + Send + Sync>>>,
-    starts: KeyedSemaphore,
+    /// The inboxes of the shared followers, by the prefix of their keys and the type of their summary.
+    pub(crate) inboxes: WeakMap<(Bytes, TypeId), OnceCell<AnyInbox>>,
 }
 
 impl Default for FollowedKeys {
     fn default() -> Self {
-        Self {
-            users: Mutex::default(),
-            long_reads: KeyedSemaphore::new(1),
-            shared: Mutex::default(),
-            starts: KeyedSemaphore::new(1),
-        }
+        Self { users: Mutex::default(), long_reads: KeyedSemaphore::new(1), inboxes: WeakMap::default() }
     }
 }
 
@@ -44,29 +41,6 @@ impl FollowedKeys {
     pub(crate) async fn turn(&self, user: &str) -> OwnedSemaphorePermit {
         let turns = self.long_reads.of(&Bytes::copy_from_slice(user.as_bytes()));
         turns.acquire_owned().await.expect("the semaphore is never closed")
-    }
-
-    /// Returns the inbox of the shared follower of a prefix, if there is one.
-    pub(crate) fn shared<T: Any + Send + Sync>(&self, prefix: &Bytes) -> Option<Arc<T>> {
-        self.shared.lock().get(prefix)?.upgrade()?.downcast().ok()
-    }
-
-    /// Waits until no other request starts the shared follower of a prefix.
-    pub(crate) async fn turn_to_share(&self, prefix: &Bytes) -> OwnedSemaphorePermit {
-        self.starts.of(prefix).acquire_owned().await.expect("the semaphore is never closed")
-    }
-
-    /// Registers the inbox of a shared follower.
-    pub(crate) fn share(&self, prefix: Bytes, inbox: Weak<dyn Any + Send + Sync>) {
-        self.shared.lock().insert(prefix, inbox);
-    }
-
-    /// Removes the inbox of a shared follower, unless another one has replaced it.
-    pub(crate) fn unshare(&self, prefix: &Bytes, inbox: &Weak<dyn Any + Send + Sync>) {
-        let mut shared = self.shared.lock();
-        if shared.get(prefix).is_some_and(|known| known.ptr_eq(inbox)) {
-            shared.remove(prefix);
-        }
     }
 
     /// Returns an empty reservation for one stream or request of a user.

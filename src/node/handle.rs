@@ -9,7 +9,7 @@ use bytes::Bytes;
 use consensus::{RaftMetrics, ReadIndexError};
 use model::{
     ClusterId, Command, DeleteRequest, DeleteResponse, Identity, Limits, LogIndex, MemberId, Op, PutRequest,
-    PutResponse, RangeRequest, RangeResponse, Revision, Right, Rights, Term, TxnRequest, TxnResponse,
+    PutResponse, RangeRequest, RangeResponse, Rejection, Revision, Right, Rights, Term, TxnRequest, TxnResponse,
 };
 use recipes::{Guard, InUse, Invalid, Recipe};
 use state::{Outcome, ReadError, Reader};
@@ -18,6 +18,7 @@ use tokio::time::{Instant, timeout};
 use watch::{HubHandle, WatchStream};
 
 use crate::auth::authentication::{Authentication, ReadPermission};
+use crate::claims::give_ups::GiveUps;
 use crate::claims::waiters::WaitersHandle;
 use crate::cluster_health::HealthCache;
 use crate::config::Config;
@@ -28,7 +29,7 @@ use crate::followed_keys::FollowedKeys;
 use crate::keyed_semaphore::KeyedSemaphore;
 use crate::leases::keeper::KeeperHandle;
 use crate::leases::session_streams::OpenStreams;
-use crate::long_requests::{LongRequests, wait_for_store};
+use crate::long_requests::{LongRequests, in_own_task, wait_for_store};
 use crate::maintenance::corruption::Comparison;
 use crate::memory_budget::MemoryReservation;
 use crate::metrics::Metrics;
@@ -96,6 +97,7 @@ pub(crate) struct Inner {
     pub(crate) waiters: WaitersHandle,
     /// One permit for each queue whose consumers wait at this member. The consumer that has it watches the queue.
     pub(crate) turns: KeyedSemaphore,
+    pub(crate) give_ups: GiveUps,
     pub(crate) session_streams: OpenStreams,
     pub(crate) long_reads: LongRequests,
     pub(crate) large_reads: LongRequests,
@@ -112,7 +114,7 @@ impl Handle {
     }
 
     /// Returns a handle whose writes happen only while these claims hold. Otherwise, they are refused with
-    /// [`Rejection::ClaimNotHeld`](model::Rejection::ClaimNotHeld). The claims are checked when the log entry of the write is applied.
+    /// [`Rejection::ClaimNotHeld`]. The claims are checked when the log entry of the write is applied.
     ///
     /// # Errors
     ///
@@ -348,20 +350,24 @@ impl Handle {
         {
             return Ok(response);
         }
-        let (mut turn, mut bytes_max) = (None, usize::MAX);
-        if !self.is_root(identity) {
-            bytes_max = ANSWER_BYTES_MAX;
-            if request_size::answer_kib(reader, &range) > LARGE_KIB {
-                let acquired = self.inner.large_reads.acquire(&identity.user);
-                let acquired = timeout(self.inner.config.request_timeout(), acquired).await;
-                turn = Some(acquired.map_err(|_elapsed| Unavailable::TooManyRequests)??);
-            }
+        let is_root = self.is_root(identity);
+        if !is_root && request_size::answer_kib(reader, &range) > LARGE_KIB {
+            // On the heap, so that the futures of all other reads stay small.
+            return in_own_task(Box::pin(self.clone().read_large(identity.clone(), range))).await;
         }
+        let bytes_max = if is_root { usize::MAX } else { ANSWER_BYTES_MAX };
+        self.read_aside(identity, move |reader| reader.range_up_to(&range, bytes_max)).await
+    }
+
+    /// Reads a range with a large answer when it is the turn of its user.
+    async fn read_large(self, identity: Identity, range: RangeRequest) -> Result<RangeResponse, Error> {
+        let turn = timeout(self.inner.config.request_timeout(), self.inner.large_reads.acquire(&identity.user)).await;
+        let turn = turn.map_err(|_elapsed| Unavailable::TooManyRequests)??;
         let read = move |reader: &Reader| {
             let _turn = turn;
-            reader.range_up_to(&range, bytes_max)
+            reader.range_up_to(&range, ANSWER_BYTES_MAX)
         };
-        self.read_aside(identity, read).await
+        self.read_aside(&identity, read).await
     }
 
     /// Counts memory that a stream or a request keeps for a user, together with the keys that the user follows.
@@ -390,11 +396,33 @@ impl Handle {
         self.context().metrics.traffic.count_write();
         self.maintenance().admit_space(&command).await?;
         let size = request_size::admit(&self.context().reader, &command, || self.is_root(&identity))?;
-        if size < request_size::LONG && !request_size::scans_garbage(&self.context().reader, &command) {
+        let is_short = size < request_size::LONG && !request_size::scans_garbage(&self.context().reader, &command);
+        if is_short && !identity.is_user() {
             return self.context().proposer.propose(identity, command).await;
         }
         // On the heap, so that the futures of all other writes stay small.
-        Box::pin(self.propose_long(identity, command)).await
+        Box::pin(self.propose_with_retry(identity, command, is_short)).await
+    }
+
+    /// Proposes a command once more if users or roles changed before its entry. This member has applied that change when it gets the refusal.
+    async fn propose_with_retry(
+        &self,
+        identity: Identity,
+        command: Command,
+        is_short: bool,
+    ) -> Result<(Revision, Outcome), Error> {
+        let propose = |identity, command| async move {
+            if is_short {
+                self.context().proposer.propose(identity, command).await
+            } else {
+                Box::pin(self.propose_long(identity, command)).await
+            }
+        };
+        match propose(identity.clone(), command.clone()).await {
+            Err(Error::Rejected(Rejection::AuthOldRevision)) => {}
+            answer => return answer,
+        }
+        propose(self.auth().refreshed(identity).ok_or(Rejection::AuthOldRevision)?, command).await
     }
 
     /// Proposes a long write when it is the turn of its user.
@@ -481,14 +509,18 @@ impl Handle {
         identity: &Identity,
         read: impl FnOnce(&Reader) -> Result<T, ReadError> + Send + 'static,
     ) -> Result<T, Error> {
-        let permit = self.inner.long_reads.acquire(&identity.user).await?;
+        let (inner, user) = (Arc::clone(&self.inner), identity.user.clone());
         let (reader, _caller) = self.context().reader.for_caller();
-        let read = move || {
-            let _permit = permit;
-            read(&reader)
-        };
-        let answer = self.context().execution.blocking(read).await;
-        answer.map_err(|_| Unavailable::Stopped)?.map_err(Error::from)
+        in_own_task(Box::pin(async move {
+            let permit = inner.long_reads.acquire(&user).await?;
+            let read = move || {
+                let _permit = permit;
+                read(&reader)
+            };
+            let answer = inner.context.execution.blocking(read).await;
+            answer.map_err(|_| Unavailable::Stopped)?.map_err(Error::from)
+        }))
+        .await
     }
 }
 

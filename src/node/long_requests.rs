@@ -12,8 +12,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use state::Reader;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::task::JoinSet;
 
-use crate::error::Unavailable;
+use crate::error::{Error, Unavailable};
 use crate::keyed_semaphore::KeyedSemaphore;
 use crate::request_size::GARBAGE_MAX;
 
@@ -70,6 +71,17 @@ impl LongRequests {
         let of_all = Arc::clone(&self.all).acquire_owned().await.map_err(|_closed| Unavailable::Stopped)?;
         Ok(LongRequestPermit { _own: own, _of_all: of_all })
     }
+}
+
+/// Runs a request that waits for a permit in a task of its own. Dropping the future ends the task.
+///
+/// A stream is not polled while its client does not read. If the stream itself waited, it would get the permit and never release it.
+pub(crate) async fn in_own_task<T: Send + 'static>(
+    request: impl Future<Output = Result<T, Error>> + Send + 'static,
+) -> Result<T, Error> {
+    let mut task = JoinSet::new();
+    task.spawn(request);
+    task.join_next().await.and_then(Result::ok).ok_or(Unavailable::Stopped)?
 }
 
 /// Waits until the store has flushed the earlier long writes, and has removed their garbage. Otherwise, all writes would wait for the flush, and
@@ -143,6 +155,24 @@ mod tests {
         assert!(txn(KeyRange::prefix("k".into())).is_none());
         txn(KeyRange::Single("k".into())).expect("it does not wait").unwrap();
         drop((taken, stream, handle));
+        node.stop().await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn a_long_read_keeps_no_permit_while_nobody_polls_it() {
+        let directory = tempfile::tempdir().unwrap();
+        let node = testing::start(directory.path().join("a")).await;
+        let (handle, identity) = (node.handle(), Identity::default());
+        let all = &handle.inner().long_reads.all;
+        let count = u32::try_from(READS_MAX).unwrap();
+        let taken = all.acquire_many(count).await.unwrap();
+        let mut unpolled = Box::pin(handle.read_aside(&identity, |_| Ok(())));
+        assert!((&mut unpolled).now_or_never().is_none());
+        yield_now().await;
+        drop(taken);
+        drop(timeout(Duration::from_secs(60), all.acquire_many(count)).await.expect("all permits"));
+        unpolled.await.unwrap();
+        drop(handle);
         node.stop().await.unwrap();
     }
 

@@ -63,7 +63,7 @@ impl PermissionWatch {
         }
         let auth = self.handle.auth().current();
         let outcome = auth.present_rights(&self.identity).and_then(needed);
-        if outcome.is_ok() && !self.identity.user.is_empty() && self.identity.grant.is_none() {
+        if outcome.is_ok() && self.identity.is_user() {
             self.identity.auth_revision = self.identity.auth_revision.max(auth.revision());
         }
         self.last = Some((now, outcome));

@@ -61,7 +61,7 @@ pub(crate) fn admit(reader: &Reader, command: &Command, is_root: impl Fn() -> bo
     if is_too_large(in_ranges, &is_root) {
         return Err(Rejection::RequestTooLarge.into());
     }
-    let on_lease = data_on_leases(reader, command);
+    let on_lease = data_on_leases(reader, command, &is_root);
     if is_too_large(on_lease, &is_root) || (on_lease.keys > DataSize::USER_LEASE_KEYS_MAX && !is_root()) {
         return Err(Error::LimitReached("keys of a lease"));
     }
@@ -141,19 +141,21 @@ fn of_range(reader: &Reader, range: &RangeRequest) -> DataSize {
 }
 
 /// The largest amount of data on a lease after a command has attached a key. The end of the lease deletes all of it.
-fn data_on_leases(reader: &Reader, command: &Command) -> DataSize {
+fn data_on_leases(reader: &Reader, command: &Command, is_root: &impl Fn() -> bool) -> DataSize {
     match command {
         Command::Put(put) => on_lease(reader, put),
-        Command::Txn(txn) => on_leases_of_txn(reader, txn),
-        Command::Guarded { command, .. } => data_on_leases(reader, command),
+        Command::Txn(txn) => on_leases_of_txn(reader, txn, is_root),
+        Command::Guarded { command, .. } => data_on_leases(reader, command, is_root),
         _ => DataSize::default(),
     }
 }
 
-fn on_leases_of_txn(reader: &Reader, txn: &TxnRequest) -> DataSize {
+fn on_leases_of_txn(reader: &Reader, txn: &TxnRequest, is_root: &impl Fn() -> bool) -> DataSize {
     let of_operation = |op: &Op| match op {
+        // The search for these leases could read gigabytes of values on this thread. The state machine checks the limits of such a user.
+        Op::Put(put) if put.ignore_lease && !is_root() => DataSize::default(),
         Op::Put(put) => on_lease(reader, put),
-        Op::Txn(txn) => on_leases_of_txn(reader, txn),
+        Op::Txn(txn) => on_leases_of_txn(reader, txn, is_root),
         Op::Range(_) | Op::Delete(_) => DataSize::default(),
     };
     txn.success.iter().chain(&txn.failure).map(of_operation).max_by_key(|data| data.weight()).unwrap_or_default()
@@ -197,6 +199,21 @@ mod tests {
             assert_eq!(keys, SIZE_MAX.div_euclid(1 + value.len() as i64 / 1024));
             assert!(admit(lease, true).is_ok());
         }
+        drop(handle);
+        node.stop().await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn only_the_transactions_of_root_read_keys_before_their_proposal() {
+        let directory = tempfile::tempdir().unwrap();
+        let node = testing::start(directory.path().join("a")).await;
+        let (handle, root) = (node.handle(), Identity::default());
+        let lease = handle.leases().grant(root.clone(), LeaseId::NONE, 60).await.unwrap().1;
+        handle.put(root, put("k".to_owned(), b"", lease)).await.unwrap();
+        let again = PutRequest { ignore_lease: true, ..put("k".to_owned(), b"", LeaseId::NONE) };
+        let txn = Command::Txn(TxnRequest { success: vec![Op::Put(again)], ..TxnRequest::default() });
+        let found = [true, false].map(|is_root| data_on_leases(&handle.context().reader, &txn, &|| is_root).keys > 0);
+        assert_eq!(found, [true, false]);
         drop(handle);
         node.stop().await.unwrap();
     }

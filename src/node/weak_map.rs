@@ -42,6 +42,11 @@ impl<K: Ord, V> WeakMap<K, V> {
         values.insert(key.to_owned(), Arc::downgrade(&value));
         value
     }
+
+    /// Removes a key. Its value stays valid for those who use it.
+    pub(crate) fn remove(&self, key: &K) {
+        self.0.lock().values.remove(key);
+    }
 }
 
 #[cfg(test)]
@@ -59,5 +64,13 @@ mod tests {
         assert_eq!(*map.get_or_create(&0, Arc::default), 7);
         drop(kept);
         assert_eq!(*map.get_or_create(&0, Arc::default), 0);
+    }
+
+    #[test]
+    fn a_removed_key_gets_a_new_value() {
+        let map = WeakMap::<u32, u32>::default();
+        let kept = map.get_or_create(&0, || Arc::new(7));
+        map.remove(&0);
+        assert_eq!((*kept, *map.get_or_create(&0, Arc::default)), (7, 0));
     }
 }

@@ -76,7 +76,7 @@ use middleware::{audit, authentication, metrics, pacing, rate_limit};
 use problem::{Kind, Problem, pages as problem_pages};
 use rendering::Rendering;
 use request::request_id::RequestIds;
-use routes::{Routes, routes};
+use routes::{Routes, Work, routes};
 use sessions::{events as session_events, keepalives as session_batch, list as session_list};
 
 /// Routes of this API, of its description and of its pages, and the answers to unknown paths below `/v1`.
@@ -89,7 +89,7 @@ pub fn router(
     options: &Options,
 ) -> Router {
     let vault = Vault::new(options.config_secret_key.as_ref());
-    let Routes { router: routes, operations, lists } = all_routes();
+    let Routes { router: routes, operations, lists, work } = all_routes();
     let shared = Shared {
         draining,
         request_ids: RequestIds::new(),
@@ -104,6 +104,7 @@ pub fn router(
         tickets: Tickets::default(),
         operations,
         lists,
+        work,
         jobs: JobPool::default(),
         rendering: Rendering::default(),
         paces,
@@ -165,7 +166,7 @@ fn namespace_routes() -> Routes {
         .merge(lock_routes())
         .merge(election_routes())
         .merge(coordination_routes())
-        .merge(config::routes())
+        .merge(config::routes().all_of(Work::Costly))
         .routes(routes!(resources::list => Readers))
         .routes(routes!(list_events::follow => Readers))
 }
@@ -182,11 +183,11 @@ fn coordination_routes() -> Routes {
         .merge(parties::list_double())
         .routes(routes!(parties::show_double => Readers))
         .routes(routes!(double_barriers::create => Participants))
-        .routes(routes!(double_barriers::enter => Owners, double_barriers::leave => Owners))
+        .routes_of(Work::Waiting, routes!(double_barriers::enter => Owners, double_barriers::leave => Owners))
         .merge(parties::list_cyclic())
         .routes(routes!(parties::show_cyclic => Readers))
         .routes(routes!(cyclic_barriers::create => Participants))
-        .routes(routes!(cyclic_barriers::arrive => Owners, cyclic_barriers::withdraw => Owners))
+        .routes_of(Work::Waiting, routes!(cyclic_barriers::arrive => Owners, cyclic_barriers::withdraw => Owners))
         .merge(latches::list())
         .routes(routes!(
             latches::show => Readers,
@@ -269,7 +270,7 @@ fn election_routes() -> Routes {
 fn store_routes() -> Routes {
     Routes::default()
         .routes(routes!(kv_list::list => Readers))
-        .routes(routes!(kv::show => Readers, kv_write::put => Writers, kv_write::delete => Writers))
+        .routes_of(Work::Light, routes!(kv::show => Readers, kv_write::put => Writers, kv_write::delete => Writers))
         .routes(routes!(watch::watch => Readers))
         .routes(routes!(stream_ticket::issue => Users))
         .routes(routes!(cluster::show => Users))

@@ -149,8 +149,8 @@ pub(crate) async fn show(
     Call(caller, TenantPath(namespace)): Call<TenantPath>,
 ) -> Result<Response, Problem> {
     let sessions = KeyRange::prefix(namespace.session_records());
-    rest.handle.auth().permit_read(&caller, &sessions).map_err(Problem::of_read)?;
     rest.handle.confirm_reads().await.map_err(Problem::of_read)?;
+    rest.handle.auth().permit_read(&caller, &sessions).map_err(Problem::of_read)?;
     Ok(reply(StatusCode::OK, rest.handle.revision(), [], &NamespaceDocument::of(&rest, &namespace)))
 }
 

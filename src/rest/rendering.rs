@@ -14,7 +14,7 @@ use crate::config::shared::SharedValues;
 use crate::events::framing::Frame;
 
 /// Size in bytes up to which values are rendered at once. That takes a few milliseconds at most.
-const AT_ONCE_BYTES: usize = 64 * 1024;
+pub(crate) const AT_ONCE_BYTES: usize = 64 * 1024;
 
 /// Turns for the rendering of large answers, and events that several streams need.
 #[derive(Debug)]

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use model::{Identity, KeyRange, KeyValue, RangeRequest, RangeResponse, Revision};
 use node::{Error, Handle};
 use recipes::ResourceKind;
+use tokio::task::yield_now;
 
 use crate::config::counts_cache::CountsCache;
 use crate::config::releases::cache::Releases;
@@ -18,9 +19,9 @@ use crate::job_pool::JobPool;
 use crate::middleware::quota_usage::QuotaUsage;
 use crate::middleware::tickets::Tickets;
 use crate::problem::{Kind, Problem};
-use crate::rendering::Rendering;
+use crate::rendering::{AT_ONCE_BYTES, Rendering, bytes_of};
 use crate::request::request_id::RequestIds;
-use crate::routes::{Operations, ReadFields};
+use crate::routes::{Operations, ReadFields, Work};
 
 /// State that all routes share. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -46,6 +47,7 @@ pub(crate) struct Shared {
     pub(crate) tickets: Tickets,
     pub(crate) operations: Operations,
     pub(crate) lists: BTreeMap<ResourceKind, ReadFields>,
+    pub(crate) work: BTreeMap<String, Work>,
     pub(crate) jobs: JobPool,
     pub(crate) rendering: Rendering,
     pub(crate) paces: Paces,
@@ -107,9 +109,14 @@ impl Rest {
 }
 
 impl ReadAt<'_> {
-    /// Reads a range.
+    /// Reads a range. Lets other tasks run after a large answer, because a request can read thousands of records.
     pub(crate) async fn range(self, range: RangeRequest) -> Result<RangeResponse, Error> {
-        self.rest.handle.range(self.caller, RangeRequest { serializable: true, ..range.at(self.revision) }).await
+        let range = RangeRequest { serializable: true, ..range.at(self.revision) };
+        let read = self.rest.handle.range(self.caller, range).await?;
+        if bytes_of(&read.kvs) > AT_ONCE_BYTES {
+            yield_now().await;
+        }
+        Ok(read)
     }
 
     /// Reads a key, if it exists.

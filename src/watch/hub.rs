@@ -1,13 +1,12 @@
 //! Task that owns all watchers. It waits for batches, streams, reads of the history and the clock, and handles them in turn.
 
-use std::future::pending;
 use std::panic;
 use std::sync::Arc;
 use std::time::Duration;
 
 use model::AppliedBatch;
 use tokio::sync::{mpsc, watch as latest};
-use tokio::task::{JoinError, JoinHandle, block_in_place, spawn_blocking, yield_now};
+use tokio::task::{JoinError, JoinSet, block_in_place, yield_now};
 use tokio::time::{MissedTickBehavior, interval};
 
 use crate::counters::Counters;
@@ -37,8 +36,9 @@ pub struct Hub {
     waker: Arc<HubWaker>,
     progress_interval: Duration,
     reads: Reads,
-    /// The present read. The hub chooses the next one when this one is done.
-    reading: Option<JoinHandle<Result<Read, HistoryError>>>,
+    /// The reads in progress: a few scans, and at most one read of missed changes.
+    reading: JoinSet<Result<Read, HistoryError>>,
+    is_reading_missed: bool,
 }
 
 /// Threads on which the hub reads the history.
@@ -67,7 +67,8 @@ impl Hub {
         let engine = Engine::new(Arc::clone(&history), Arc::clone(&counters), Arc::clone(&waker));
         let handle = HubHandle { batches: sender, waker: Arc::clone(&waker), counters };
         let progress_interval = progress_interval.max(PROGRESS_INTERVAL_MIN);
-        (handle, Self { engine, history, batches, waker, progress_interval, reads, reading: None })
+        let reading = JoinSet::new();
+        (handle, Self { engine, history, batches, waker, progress_interval, reads, reading, is_reading_missed: false })
     }
 
     /// Runs until `stop` changes or all handles are dropped. Then each stream ends after its last message, also if this future is dropped. If this
@@ -80,10 +81,8 @@ impl Hub {
         if let Err(error) = self.run_until(stop).await {
             tracing::error!(%error, "the watch hub cannot continue");
         }
-        if let Some(reading) = self.reading.take() {
-            // The hub no longer needs the result. But the read must end before the hub does.
-            _ = reading.await;
-        }
+        // The hub no longer needs the results. But the reads must end before the hub does.
+        self.reading.shutdown().await;
     }
 
     async fn run_until(&mut self, mut stop: latest::Receiver<bool>) -> Result<(), HistoryError> {
@@ -98,7 +97,7 @@ impl Hub {
             tokio::select! {
                 biased;
                 _ = stop.changed() => return Ok(()),
-                read = outcome(&mut self.reading) => self.take_read(read)?,
+                Some(read) = self.reading.join_next() => self.take_read(read)?,
                 // Later batches wait until the missed changes are here.
                 count = self.batches.recv_many(&mut batches, BATCHES_PER_TURN), if self.engine.missing_from().is_none() => {
                     if count == 0 {
@@ -135,30 +134,34 @@ impl Hub {
         }
     }
 
-    /// Starts the next read. Missed changes come before scans, because all live watchers wait for them.
+    /// Starts the next reads. Missed changes wait for no scan, because all live watchers wait for them.
     fn start_reading(&mut self) {
-        if self.reading.is_some() {
-            return;
-        }
-        let history = Arc::clone(&self.history);
-        if let Some(from) = self.engine.next_missing() {
+        if !self.is_reading_missed
+            && let Some(from) = self.engine.next_missing()
+        {
+            self.is_reading_missed = true;
+            let history = Arc::clone(&self.history);
             self.read(move || MissedChanges::read(history.as_ref(), from).map(Read::Missed));
-        } else if let Some(scan) = self.engine.next_scan() {
+        }
+        while let Some(scan) = self.engine.next_scan() {
+            let history = Arc::clone(&self.history);
             self.read(move || scan.run(history.as_ref()).map(Read::Scanned));
         }
     }
 
     fn read(&mut self, read: impl FnOnce() -> Result<Read, HistoryError> + Send + 'static) {
-        self.reading = Some(match self.reads {
-            Reads::OnThreads => spawn_blocking(read),
-            Reads::Inline => tokio::spawn(async move { read() }),
-        });
+        match self.reads {
+            Reads::OnThreads => self.reading.spawn_blocking(read),
+            Reads::Inline => self.reading.spawn(async move { read() }),
+        };
     }
 
     fn take_read(&mut self, read: Result<Result<Read, HistoryError>, JoinError>) -> Result<(), HistoryError> {
-        self.reading = None;
         match read {
-            Ok(Ok(Read::Missed(missed))) => self.engine.take_missed(missed),
+            Ok(Ok(Read::Missed(missed))) => {
+                self.is_reading_missed = false;
+                self.engine.take_missed(missed);
+            }
             Ok(Ok(Read::Scanned(scanned))) => self.engine.finish_scan(scanned),
             Ok(Err(error)) => return Err(error),
             Err(error) if error.is_panic() => panic::resume_unwind(error.into_panic()),
@@ -166,13 +169,6 @@ impl Hub {
             Err(error) => return Err(HistoryError::Fault(error.to_string())),
         }
         Ok(())
-    }
-}
-
-async fn outcome<T>(reading: &mut Option<JoinHandle<T>>) -> Result<T, JoinError> {
-    match reading {
-        Some(reading) => reading.await,
-        None => pending().await,
     }
 }
 

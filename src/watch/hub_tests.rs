@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use model::{KeyRange, Revision};
-use tokio::task::yield_now;
+use tokio::task::{JoinHandle, yield_now};
 
 use super::*;
 use crate::testing::{Rig, TestStore, now, prefix, revision, single};

@@ -8,6 +8,7 @@ use crate::engine::BYTES_PER_LOOK;
 use crate::history::{History, HistoryError};
 use crate::interval::IntervalIndex;
 use crate::message::{Places, Selection};
+use crate::reader_id::ReaderId;
 use crate::recent_changes::size_of_change;
 use crate::request::Filters;
 use crate::slab::Key;
@@ -24,7 +25,11 @@ const LOOKS_MAX: usize = if cfg!(test) { 16 } else { 1 << 22 };
 
 /// One read from the history for many watchers that are about equally far behind.
 #[derive(Debug)]
-pub(crate) struct Scan(pub(crate) Vec<ScanTarget>);
+pub(crate) struct Scan {
+    /// The reader whose turn it is.
+    pub(crate) reader: Option<ReaderId>,
+    pub(crate) targets: Vec<ScanTarget>,
+}
 
 #[derive(Debug)]
 pub(crate) struct ScanTarget {
@@ -39,6 +44,8 @@ pub(crate) struct ScanTarget {
 /// Result of a scan.
 #[derive(Debug)]
 pub(crate) struct Scanned {
+    /// The reader whose turn it was.
+    pub(crate) reader: Option<ReaderId>,
     /// Revision of the store at the time of the read. No event found has a higher one.
     pub(crate) revision: Revision,
     /// First revision that the scan did not check.
@@ -77,22 +84,22 @@ impl Scan {
 
     fn read(&self, history: &dyn History, compacted: Revision) -> Result<Scanned, HistoryError> {
         let mut findings: Vec<(Key<Watcher>, Finding)> =
-            self.0.iter().map(|target| (target.watcher, target.finding(compacted))).collect();
-        let revision = history.revision();
-        let Some(from) = self.0.iter().map(|target| target.next).filter(|next| *next >= compacted).min() else {
-            return Ok(Scanned { revision, next: compacted, bytes: 0, findings });
+            self.targets.iter().map(|target| (target.watcher, target.finding(compacted))).collect();
+        let (reader, revision) = (self.reader.clone(), history.revision());
+        let Some(from) = self.targets.iter().map(|target| target.next).filter(|next| *next >= compacted).min() else {
+            return Ok(Scanned { reader, revision, next: compacted, bytes: 0, findings });
         };
         let mut changes = history.changes(from, BYTES_MAX)?;
         let mut index = self.index(compacted);
         complete(&mut changes, |change| self.look_at(history, &mut index, change, &mut findings))?;
         let next = end(&changes, from, revision);
         let bytes = changes.iter().map(size_of_change).sum();
-        Ok(Scanned { revision: revision.max(next.previous()), next, bytes, findings })
+        Ok(Scanned { reader, revision: revision.max(next.previous()), next, bytes, findings })
     }
 
     fn index(&self, compacted: Revision) -> IntervalIndex<usize> {
         let mut index = IntervalIndex::new();
-        for (nth, target) in self.0.iter().enumerate().filter(|(_, target)| target.next >= compacted) {
+        for (nth, target) in self.targets.iter().enumerate().filter(|(_, target)| target.next >= compacted) {
             index.insert(&target.range, nth);
         }
         index
@@ -105,7 +112,7 @@ impl Scan {
         change: &mut Change,
         findings: &mut [(Key<Watcher>, Finding)],
     ) -> Result<(), HistoryError> {
-        let mut served = self.0.len();
+        let mut served = self.targets.len();
         let (matches, wanted) = loop {
             // The first target always stays, so each scan makes progress.
             let looks_max = if served > 1 { LOOKS_MAX } else { usize::MAX };
@@ -113,7 +120,7 @@ impl Scan {
                 break found;
             }
             served /= 2;
-            for (nth, (target, (_, finding))) in self.0.iter().zip(&mut *findings).enumerate().skip(served) {
+            for (nth, (target, (_, finding))) in self.targets.iter().zip(&mut *findings).enumerate().skip(served) {
                 if matches!(finding, Finding::Events { .. }) {
                     index.remove(&target.range, nth);
                     *finding = Finding::Postponed;
@@ -140,7 +147,7 @@ impl Scan {
         change: &Change,
         looks_max: usize,
     ) -> Option<(Vec<Places>, Places)> {
-        let (mut matches, mut wanted, mut looks) = (vec![Places::default(); self.0.len()], Places::default(), 0);
+        let (mut matches, mut wanted, mut looks) = (vec![Places::default(); self.targets.len()], Places::default(), 0);
         for (place, event) in (0u32..).zip(change.events.iter()) {
             if looks > looks_max {
                 return None;
@@ -148,7 +155,7 @@ impl Scan {
             let mut needs_previous = false;
             index.visit(&event.kv.key, |nth| {
                 looks += 1 + event.kv.key.len() / BYTES_PER_LOOK;
-                let target = &self.0[nth];
+                let target = &self.targets[nth];
                 if change.revision >= target.next && target.filters.lets_through(event.kind) {
                     matches[nth].push(place);
                     needs_previous |= target.prev_kv;

@@ -1,8 +1,11 @@
 //! Watchers that wait for a scan of the history.
 //!
 //! Their readers take turns. A scan starts at the revision of one reader, so no reader can keep the scans away from the revisions of the others.
+//!
+//! A scan that reads previous versions can take long: one change can have very many. So each reader has at most one scan in progress, another
+//! reader can have one beside it, and readers share only scans without previous versions.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
 use model::Revision;
@@ -10,6 +13,9 @@ use model::Revision;
 use crate::reader_id::ReaderId;
 use crate::slab::Key;
 use crate::watcher::{WaitingWatchers, Watcher};
+
+/// Maximum number of scans in progress.
+const SCANS_MAX: usize = 2;
 
 /// A watcher with its first revision that was not delivered.
 type Waiting = (Revision, Key<Watcher>);
@@ -22,6 +28,8 @@ pub(crate) struct ScanQueue {
     by_reader: BTreeMap<Option<ReaderId>, WaitingWatchers>,
     /// The reader that had the last turn.
     last: Option<ReaderId>,
+    /// The readers whose scans are in progress.
+    scanning: BTreeSet<Option<ReaderId>>,
 }
 
 impl ScanQueue {
@@ -41,13 +49,32 @@ impl ScanQueue {
         }
     }
 
-    /// Gives the turn to the next reader. Returns up to `count` watchers for its scan: its own, and then others that need no earlier revision.
-    pub(crate) fn next_turn(&mut self, count: usize) -> Vec<Waiting> {
-        let later = self.by_reader.range((Bound::Excluded(self.last.clone()), Bound::Unbounded)).next();
-        let Some((reader, own)) = later.or_else(|| self.by_reader.first_key_value()) else { return Vec::new() };
+    /// Gives the turn to the next reader without a scan in progress. Returns the reader, and up to `count` watchers for its scan: its own, and
+    /// then others that need no earlier revision. The turn lasts until [`Self::end_turn`].
+    pub(crate) fn next_turn(
+        &mut self,
+        count: usize,
+        needs_previous: impl Fn(Key<Watcher>) -> bool,
+    ) -> Option<(Option<ReaderId>, Vec<Waiting>)> {
+        if self.scanning.len() >= SCANS_MAX || self.all.is_empty() {
+            return None;
+        }
+        let later = self.by_reader.range((Bound::Excluded(self.last.clone()), Bound::Unbounded));
+        let (reader, own) = later.chain(&self.by_reader).find(|(reader, _)| !self.scanning.contains(*reader))?;
+        let (from, _) = own.first()?;
+        let mut watchers: Vec<Waiting> = own.iter().take(count).copied().collect();
+        if !watchers.iter().any(|(_, key)| needs_previous(*key)) {
+            let others = self.all.range((*from, Key::LOWEST)..).filter(|waiting| !own.contains(waiting));
+            let others = others.take(count - watchers.len());
+            watchers.extend(others.filter(|(_, key)| !needs_previous(*key)));
+        }
         self.last.clone_from(reader);
-        let Some((from, _)) = own.first() else { return Vec::new() };
-        let others = self.all.range((*from, Key::LOWEST)..).filter(|waiting| !own.contains(waiting));
-        own.iter().chain(others).take(count).copied().collect()
+        self.scanning.insert(reader.clone());
+        Some((reader.clone(), watchers))
+    }
+
+    /// Records the end of a reader's scan.
+    pub(crate) fn end_turn(&mut self, reader: Option<&ReaderId>) {
+        self.scanning.retain(|scanning| scanning.as_ref() != reader);
     }
 }

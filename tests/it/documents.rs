@@ -119,7 +119,11 @@ const BOUNDS: &[(&str, &str, &[&str])] = &[
         "src/config/port.rs",
         &["MAX_CONNECTIONS_PER_ADDRESS\", default_value_t = 0)"],
     ),
-    ("streams of an HTTP/2 connection | 65,536", "src/api/connection/mod.rs", &["STREAMS_MAX: u32 = 65_536;"]),
+    (
+        "streams of an HTTP/2 connection | 65,536; 8,192",
+        "src/api/connection/mod.rs",
+        &["STREAMS_MAX: u32 = 65_536;", "TENANT_STREAMS_MAX: u32 = 8192;"],
+    ),
     ("time to begin a connection", "src/api/options.rs", &["head_deadline: Duration::from_secs(5),"]),
     (
         "time for the body",
@@ -136,7 +140,11 @@ const BOUNDS: &[(&str, &str, &[&str])] = &[
         "memory for the requests of one address that are under way, for answers that it does not read, and for its \
          watchers | 512 MiB; a request counts as 8 KiB",
         "src/api/connection/response_memory.rs",
-        &["BYTES_MAX: usize = 512 * 1024 * 1024;", "REQUEST_BYTES: usize = 8 * 1024;"],
+        &[
+            "BYTES_MAX: usize = 512 * 1024 * 1024;",
+            "REQUEST_BYTES: usize = 8 * 1024;",
+            "TENANT_REQUEST_BYTES: usize = 20 * 1024;",
+        ],
     ),
     (
         "memory for the requests of one address that are under way",
@@ -150,18 +158,23 @@ const BOUNDS: &[(&str, &str, &[&str])] = &[
         &["BYTES_MAX: usize = if cfg!(test) { 1024 * 1024 } else { 256 * 1024 * 1024 };"],
     ),
     (
-        "messages of more than 256 KiB that are converted from or to JSON at a time | half as many as there are processors",
+        "messages of more than 256 KiB that the member converts from or to JSON at a time | 6, and 1",
         "src/api/conversions.rs",
-        &["AT_ONCE_BYTES: usize = 256 * 1024;", "processors.get().div_ceil(2)"],
+        &["AT_ONCE_BYTES: usize = 256 * 1024;", "Semaphore::const_new(6)"],
     ),
     (
         "a message of Watch, Authenticate, LeaseKeepAlive, health or reflection, also after decompression | 4 KiB",
-        "src/api/frame.rs",
+        "src/api/frame/limits.rs",
         &["SMALL_BYTES_MAX: usize = 4096;", "2 * KEY_BYTES_MAX + SMALL", "AUTH_NAME_BYTES_MAX + SMALL"],
     ),
-    ("requests of etcd's API that one address has decoded", "src/api/frame.rs", &["AT_ONCE_BYTES: usize = 64 * 1024;"]),
     (
-        "requests of etcd's API that one address has decoded",
+        "claims of one user that the member gives up",
+        "src/node/claims/give_ups.rs",
+        &["RUNNING_MAX: usize = 128;", "PENDING_MAX: usize = 65_536;"],
+    ),
+    ("large or compressed requests of etcd's API", "src/api/frame/decoding.rs", &["AT_ONCE_BYTES: usize = 64 * 1024;"]),
+    (
+        "large or compressed requests of etcd's API",
         "src/api/gateway/requests.rs",
         &["AT_ONCE_BYTES: usize = 64 * 1024;", "OBJECT_BYTES: usize = 1024;"],
     ),
@@ -356,6 +369,7 @@ const BOUNDS: &[(&str, &str, &[&str])] = &[
     ("a new key, if its user is not root | 4,096", "src/state/apply/commands.rs", &["KEY_BYTES_MAX: usize = 4096;"]),
     ("logins that wait", "src/node/auth/passwords.rs", &["WAITING_MAX: usize = 500;"]),
     ("claims that wait for a lock | 100,000", "src/rest/claims/request.rs", &["WAITING_MAX: u32 = 100_000;"]),
+    ("items that a release of a configuration changes", "recipes/config/keys.rs", &["REVERTED_MAX: usize = 2000;"]),
     (
         "the draft of a configuration | 10,000 items, 16 MiB",
         "recipes/config/keys.rs",

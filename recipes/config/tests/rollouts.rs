@@ -177,6 +177,45 @@ fn a_rollout_that_fails_or_is_aborted_leaves_the_draft() {
     }
 }
 
+/// Other commands wait while the draft loses the changes.
+#[test]
+fn an_abort_reverts_only_a_release_within_the_bounds() {
+    let numbered = |count: usize| (0..count).map(|number| number.to_string()).collect::<Vec<_>>();
+    let cases = [(numbered(REVERTED_MAX), true), (numbered(REVERTED_MAX + 1), false), (vec!["0".repeat(4096)], false)];
+    for (names, is_reverted) in cases {
+        let mut store = live();
+        let items: Vec<_> = names.iter().map(|name| (name.as_str(), "1")).collect();
+        roll_out(&mut store, OnFailure::Halt, &items);
+        control(&mut store, 2, RolloutAction::Abort);
+        assert_eq!(rollout(&store).state, RolloutState::Aborted);
+        assert_eq!(value(&store, &format!("items/{}", names[0])).is_none(), is_reverted, "{} items", names.len());
+    }
+}
+
+/// The state machine refuses a command that reads too much.
+#[test]
+fn an_abort_does_not_read_all_of_a_draft_that_is_too_large() {
+    let mut store = live();
+    roll_out(&mut store, OnFailure::Halt, &[("a", "1"), ("b", "1")]);
+    store.put_all([(below(SET, b"items/a"), vec![0; BYTES_MAX + 1].into(), LeaseId::NONE)]);
+    control(&mut store, 2, RolloutAction::Abort);
+    let aborted = rollout(&store);
+    assert_eq!((aborted.state, aborted.taken_back.kept.join(" ")), (RolloutState::Aborted, "a b".to_owned()));
+    assert_eq!(value(&store, "items/b").as_deref(), Some("1"));
+}
+
+#[test]
+fn a_release_deletes_few_reports_if_they_are_large() {
+    let mut store = live();
+    let (prefix, large) = (acks_prefix(SET, 1), Bytes::from(vec![0; 600_000]));
+    store.put_all([b"a", b"b", b"c"].map(|client| (below(&prefix, client), large.clone(), LeaseId::NONE)));
+    publish(&mut store, to_rollout(OnFailure::Halt));
+    let reports = KeyRange::prefix(prefix);
+    assert_eq!(store.range(&reports).count(), 1);
+    ack(&mut store, "a", 2, AckStatus::Applied);
+    assert_eq!(store.range(&reports).count(), 0);
+}
+
 /// The draft has no earlier release to return to, and users have written all of it.
 #[test]
 fn the_draft_keeps_a_first_release_that_is_aborted() {

@@ -87,6 +87,13 @@ fn a_party_of_a_round_that_is_ready_is_not_taken_back() {
 }
 
 #[test]
+fn the_highest_generation_of_a_double_barrier_does_not_overflow() {
+    let mut ledger = with_leases(1);
+    ledger.put_all([(ROUNDS.into(), format!("{} 2 0", u64::MAX).into(), LeaseId::NONE)]);
+    assert_eq!(entering(&enter(&mut ledger, 1, 2)), (0, 1));
+}
+
+#[test]
 fn a_barrier_is_exactly_its_key() {
     let mut ledger = MemoryLedger::default();
     assert!(hold(&mut ledger, "/ns/barriers/a0"));

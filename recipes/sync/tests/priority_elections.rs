@@ -148,6 +148,20 @@ fn a_waiting_candidate_fills_a_vacancy() {
 }
 
 #[test]
+fn a_priority_counts_only_at_the_front_of_a_value() {
+    for priority in [i32::MIN, 0, i32::MAX] {
+        assert_eq!(Candidate::read(&Candidate { priority, ..Candidate::default() }.write()).priority, priority);
+    }
+    let mut ledger = with_leases(3);
+    nominate(&mut ledger, 1, 0);
+    nominate(&mut ledger, 2, 1);
+    let value = Bytes::from_static(b"{\"content_type\":\"text/plain\",\"priority\":9}\n");
+    assert_eq!(Candidate::read(&value).priority, 0);
+    let outcome = run(&mut ledger, Nominate { prefix: SHARDS.into(), session: existing(3), value });
+    assert_eq!(rank(&outcome).0, 2);
+}
+
+#[test]
 fn a_candidate_decodes_to_itself() {
     let value = Bytes::from_static(b"\xff\nx");
     let candidate = Candidate { priority: -3, content_type: Some("text/plain".into()), value: value.clone() };

@@ -51,8 +51,8 @@ impl Caller {
 
     /// Adds the properties to a request. Does nothing for a plain connection. `has_to_be_known`: whether authentication
     /// is on.
-    pub(crate) fn mark<B>(&self, request: &mut http::Request<B>, has_to_be_known: impl FnOnce() -> bool) {
-        if has_to_be_known() {
+    pub(crate) fn mark<B>(&self, request: &mut http::Request<B>, has_to_be_known: bool) {
+        if has_to_be_known {
             request.extensions_mut().insert(self.activity.clone());
         } else if !self.activity.is_known() {
             self.activity.know();

@@ -106,12 +106,12 @@ fn add(parts: &mut Vec<(RightSet, Bytes)>, scopes: &[String], place: &Place, nam
             is_admin |= rights.has(Right::TakePart) && rights.has(Right::Write);
         }
     }
-    // Sessions and notices of namespace `-` have no prefix that could separate its tenants.
+    // Sessions of namespace `-` have no prefix that could separate its tenants.
     if all == RightSet::default() || namespace.is_verbatim() {
         return;
     }
     // A client with any right beyond reading may use its own sessions. Only one that may break all claims of a kind may
-    // end sessions of others. Only recipes write notices.
+    // end sessions of others. Notices need no right: recipes write them, and the streams of sessions read them.
     let mut for_sessions = RightSet::of(&[Right::Read]);
     if all != for_sessions {
         for_sessions = for_sessions.and(RightSet::of(&[Right::TakePart]));
@@ -120,7 +120,6 @@ fn add(parts: &mut Vec<(RightSet, Bytes)>, scopes: &[String], place: &Place, nam
         for_sessions = for_sessions.and(RightSet::of(&[Right::Write]));
     }
     parts.push((for_sessions, namespace.session_records()));
-    parts.push((RightSet::of(&[Right::Read]), namespace.notices()));
 }
 
 #[cfg(test)]

@@ -81,10 +81,10 @@ fn each_verb_has_its_rights() {
         ("config:write", "/a/config/x/y/items/z", &[Right::Read, Right::Acknowledge, Right::Edit]),
         ("config:publish", "/a/config/x/y/items/z", &[Right::Read, Right::Acknowledge, Right::Publish]),
         ("config:admin", "/a/_sessions/1f", &[Right::Read, Right::TakePart]),
-        ("locks:admin", "/a/_notices/1f", &[Right::Read]),
+        ("locks:admin", "/a/_notices/1f", &[]),
         ("kv:write", "/a/kv/x", &[Right::Read, Right::Write]),
         ("kv:write", "/a/_sessions/1f", &[Right::Read, Right::TakePart]),
-        ("kv:write", "/a/_notices/1f", &[Right::Read]),
+        ("kv:write", "/a/_notices/1f", &[]),
         ("kv:read", "/a/kv/x", &[Right::Read]),
         ("kv:acquire locks:write cluster:read LOCKS:read", "/a/locks/x/1f", &[]),
     ] {

@@ -62,6 +62,10 @@ const RESTING_BYTES: usize = 8 * 1024;
 /// its client is authenticated.
 const STREAMS_MAX: u32 = 65_536;
 
+/// The same while authentication is on, if the options have no limit. All streams of a connection end together, and other
+/// tenants wait meanwhile.
+const TENANT_STREAMS_MAX: u32 = 8192;
+
 /// Maximum number of streams that a client may open and reset before they are served (rapid reset, CVE-2023-44487).
 const RESET_STREAMS_MAX: usize = 20;
 
@@ -77,6 +81,8 @@ pub(crate) struct Connections {
     router: RequestRouter,
     draining: Draining,
     head_deadline: Duration,
+    /// Whether the options limit the streams of a connection.
+    has_stream_limit: bool,
     tls: Option<Acceptor>,
     handshake_warnings: HandshakeWarnings,
     audit: Option<Audit>,
@@ -107,6 +113,7 @@ impl Connections {
             router,
             draining,
             head_deadline,
+            has_stream_limit: options.max_concurrent_streams != u32::MAX,
             tls: None,
             handshake_warnings: HandshakeWarnings::default(),
             audit,
@@ -196,6 +203,9 @@ impl Connections {
         mut self,
         opened: protocol_sniff::Opened<impl AsyncRead + AsyncWrite + Unpin + Send + 'static>,
     ) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+        if !self.has_stream_limit && self.router.needs_authentication() {
+            self.builder.http2().max_concurrent_streams(TENANT_STREAMS_MAX);
+        }
         let (stream, cork) = cork(opened, RESTING_BYTES);
         let mut connection = pin!(self.builder.serve_connection(TokioIo::new(stream), self.router));
         let served = async {

@@ -17,6 +17,9 @@ const BYTES_MAX: usize = 512 * 1024 * 1024;
 /// Bytes that a request occupies until its answer has ended.
 const REQUEST_BYTES: usize = 8 * 1024;
 
+/// The same while authentication is on: the size of a REST watch, with its credentials and its checks.
+const TENANT_REQUEST_BYTES: usize = 20 * 1024;
+
 /// The error for an address that has reached the limit.
 pub(crate) const LIMIT_REACHED: &str =
     "memory limit reached: clients of this address have too many requests, or do not read their answers";
@@ -106,9 +109,9 @@ impl ResponseMemory {
     /// # Errors
     ///
     /// The address has reached its limit.
-    pub(crate) fn of_request(&self) -> Result<MemoryReservation, Exceeded> {
+    pub(crate) fn of_request(&self, needs_authentication: bool) -> Result<MemoryReservation, Exceeded> {
         let mut part = self.part();
-        part.grow(REQUEST_BYTES).map(|()| part)
+        part.grow(if needs_authentication { TENANT_REQUEST_BYTES } else { REQUEST_BYTES }).map(|()| part)
     }
 }
 
@@ -156,5 +159,17 @@ impl Buf for Sending {
 
     fn advance(&mut self, count: usize) {
         self.bytes.advance(count);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_address_has_room_for_fewer_requests_with_authentication() {
+        let memory = ResponseMemory::default();
+        let room = |is_on| std::iter::from_fn(|| memory.of_request(is_on).ok()).collect::<Vec<_>>().len();
+        assert_eq!((room(false), room(true)), (65_537, 26_215));
     }
 }

@@ -13,6 +13,7 @@ use tonic::{Code, Status, Streaming};
 
 use crate::gateway::error;
 use crate::gateway::routes::{Responses, Route};
+use crate::gateway::sender::Sender;
 use crate::gateway::text::{line, text};
 use crate::large_messages::LargeMessages;
 
@@ -32,7 +33,7 @@ enum Part {
 /// # Errors
 ///
 /// The status of a failed call. A stream that has begun has it in its last line.
-pub(crate) async fn translate<B>(route: &Route, response: http::Response<B>) -> Result<Response, Status>
+pub(super) async fn translate<B>(route: &Route, response: http::Response<B>, sender: Sender) -> Result<Response, Status>
 where
     B: HttpBody<Data = Bytes, Error = Status> + Send + 'static,
 {
@@ -48,7 +49,9 @@ where
             match parts.next().await {
                 Some(Err(status)) => Err(status),
                 Some(Ok(_)) => Err(Status::internal("there is more than one answer")),
-                None => Ok((METADATA, text(route.output.clone(), message, "", "").await?).into_response()),
+                None => {
+                    Ok((METADATA, text(route.output.clone(), message, "", "", sender.pace()).await?).into_response())
+                }
             }
         }
         (Responses::One, _) => Err(Status::internal("there is no answer")),
@@ -56,10 +59,10 @@ where
         (Responses::Stream, Some(first)) => {
             let output = route.output.clone();
             let lines = stream::iter([first]).chain(parts).then(move |part| {
-                let output = output.clone();
+                let (output, sender) = (output.clone(), sender.clone());
                 async move {
                     let line = match part {
-                        Ok(Part::Message(message)) => line(output, message).await,
+                        Ok(Part::Message(message)) => line(output, message, sender.pace()).await,
                         Ok(Part::Lines(lines)) => Ok(lines),
                         Err(status) => Err(status),
                     };

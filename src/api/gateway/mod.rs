@@ -12,6 +12,7 @@ mod json;
 mod messages;
 mod requests;
 mod routes;
+mod sender;
 #[cfg(test)]
 mod tests;
 mod text;
@@ -27,11 +28,12 @@ use axum::extract::{Path, Request, State};
 use axum::response::{IntoResponse, Response};
 use axum::routing::any;
 use http_body_util::Either;
-use node::Handle;
 use tokio::time::{Instant, timeout_at};
+use tonic::metadata::MetadataMap;
 use tonic::{Code, Status};
 
 use crate::audit::Trail;
+use crate::auth::Credentials;
 use crate::auth::caller::ClientCertificate;
 use crate::connection::admission::is_one_too_many;
 use crate::connection::request_memory::RequestMemory;
@@ -39,12 +41,13 @@ use crate::error::too_many_requests;
 use crate::frame::{Inbound, Outbound, bytes_max_of};
 use crate::gateway::deadline::Until;
 use crate::gateway::routes::{Responses, Route, Routes};
-use crate::grpc::Services;
+use crate::gateway::sender::Sender;
+use crate::grpc::{ServiceContext, Services};
 use crate::traffic::Traffic;
 
 /// State of the routes.
 struct Gateway {
-    handle: Handle,
+    context: ServiceContext,
     routes: Routes,
     services: Arc<Services>,
     traffic: Traffic,
@@ -53,13 +56,18 @@ struct Gateway {
 
 /// The routes, under the present prefix and that of etcd 3.3. `message_bytes_max` limits messages in their Protocol
 /// Buffers form. `traffic` counts the same bytes as for other clients.
-pub(crate) fn router(handle: Handle, services: Arc<Services>, traffic: Traffic, message_bytes_max: usize) -> Router {
-    let gateway = Gateway { handle, routes: Routes::new(), services, traffic, message_bytes_max };
+pub(crate) fn router(
+    context: ServiceContext,
+    services: Arc<Services>,
+    traffic: Traffic,
+    message_bytes_max: usize,
+) -> Router {
+    let gateway = Gateway { context, routes: Routes::new(), services, traffic, message_bytes_max };
     Router::new().route("/v3/{*method}", any(call)).route("/v3beta/{*method}", any(call)).with_state(Arc::new(gateway))
 }
 
 async fn call(State(gateway): State<Arc<Gateway>>, Path(path): Path<String>, request: Request) -> Response {
-    if gateway.handle.auth().is_enabled() && request.extensions().get::<ClientCertificate>().is_some() {
+    if gateway.context.handle().auth().is_enabled() && request.extensions().get::<ClientCertificate>().is_some() {
         return named_by_certificate();
     }
     let Some(route) = gateway.routes.find(&path) else {
@@ -88,7 +96,7 @@ fn named_by_certificate() -> Response {
 
 impl Gateway {
     async fn forward(&self, route: &Route, request: Request, deadline: Option<Instant>) -> Result<Response, Status> {
-        let Self { services, traffic, message_bytes_max, .. } = self;
+        let Self { context, services, traffic, message_bytes_max, .. } = self;
         let (mut parts, body) = request.into_parts();
         if is_one_too_many(route.grpc_path.path(), &mut parts.extensions) {
             return Err(too_many_requests());
@@ -98,8 +106,11 @@ impl Gateway {
             parts.extensions.insert(JsonLines { output: route.output.clone(), sent: traffic.sent.clone() });
         }
         let share = parts.extensions.remove::<RequestMemory>().unwrap_or_default().share();
+        let metadata = MetadataMap::from_headers(requests::metadata(&parts.headers));
+        let login = || Arc::new((Credentials::of_call(&metadata, &parts.extensions), context.clone()));
+        let sender = Sender { address: share.pace(), login: context.handle().auth().is_enabled().then(login) };
         let bytes_max = bytes_max_of(route.grpc_path.path(), *message_bytes_max);
-        let messages = Either::Right(requests::translate(route, body, bytes_max, share).await?);
+        let messages = Either::Right(requests::translate(route, body, bytes_max, share, &sender).await?);
         let mut request = http::Request::new(Inbound::new(
             messages,
             route.grpc_path.path(),
@@ -110,12 +121,12 @@ impl Gateway {
         *request.method_mut() = http::Method::POST;
         *request.version_mut() = http::Version::HTTP_2;
         *request.uri_mut() = route.grpc_path.clone();
-        *request.headers_mut() = requests::metadata(&parts.headers);
+        *request.headers_mut() = metadata.into_headers();
         *request.extensions_mut() = parts.extensions;
         let response = match services.call(request).await {
             Ok(response) => Outbound::of(response, traffic.sent.clone()).map(|body| Until::new(body, deadline)),
             Err(never) => match never {},
         };
-        answer::translate(route, response).await
+        answer::translate(route, response, sender).await
     }
 }

@@ -1,5 +1,7 @@
 //! Translates HTTP requests to gRPC: metadata and messages.
 
+use std::sync::Arc;
+
 use axum::body::{Body, HttpBody};
 use bytes::Bytes;
 use futures::stream::{self, BoxStream, Stream, StreamExt};
@@ -17,6 +19,7 @@ use crate::error::too_many_requests;
 use crate::gateway::json;
 use crate::gateway::messages::{Objects, too_large};
 use crate::gateway::routes::{Requests, Route};
+use crate::gateway::sender::Sender;
 
 /// Prefix of headers that become metadata.
 const METADATA_PREFIX: &str = "grpc-metadata-";
@@ -30,7 +33,7 @@ const JSON_FACTOR: usize = 2;
 /// Number of bytes that an object counts as. Its conversion takes longer the deeper it is nested.
 const OBJECT_BYTES: usize = 1024;
 
-/// Largest text in bytes, with those for its objects, that is converted without a turn of its address.
+/// Largest text in bytes, with those for its objects, that is converted without a turn of its sender.
 const AT_ONCE_BYTES: usize = 64 * 1024;
 
 /// The body of a gRPC request.
@@ -60,21 +63,22 @@ pub(crate) fn metadata(headers: &HeaderMap) -> HeaderMap {
 /// # Errors
 ///
 /// The mistake in a single request. Mistakes in a stream of requests appear in the stream.
-pub(crate) async fn translate(
+pub(super) async fn translate(
     route: &Route,
     body: Body,
     message_bytes_max: usize,
     share: MemoryShare,
+    sender: &Sender,
 ) -> Result<Messages, Status> {
     let bytes_max = message_bytes_max.saturating_mul(JSON_FACTOR);
     let messages = match route.requests {
         Requests::One => {
             let text = whole(body, bytes_max).await?;
-            let message = message(&route.input, text, &share).await?;
+            let message = message(&route.input, text, sender).await?;
             stream::iter([Ok(Frame::data(message))]).boxed()
         }
         Requests::Stream { ends_call } => {
-            let messages = translate_each(route.input.clone(), body, bytes_max, share);
+            let messages = translate_each(route.input.clone(), body, bytes_max, share, sender.clone());
             let more = if ends_call { stream::empty().boxed() } else { stream::pending().boxed() };
             messages.map(|message| message.map(Frame::data)).chain(more).boxed()
         }
@@ -83,14 +87,14 @@ pub(crate) async fn translate(
 }
 
 /// Converts a JSON text to a gRPC frame.
-async fn message(input: &MessageDescriptor, text: Bytes, share: &MemoryShare) -> Result<Bytes, Status> {
+async fn message(input: &MessageDescriptor, text: Bytes, sender: &Sender) -> Result<Bytes, Status> {
     let (input, bytes) = (input.clone(), text.len().saturating_add(json::objects(&text).saturating_mul(OBJECT_BYTES)));
     let conversion = move || json::frame(&json::parse(&input, &text)?);
     if bytes <= AT_ONCE_BYTES {
         return conversion();
     }
-    let pace = share.pace();
-    in_own_task(async move { pace.run_large(convert(bytes, conversion)).await }).await
+    let pace = sender.pace().await;
+    in_own_task(async move { pace.run_large(convert(Arc::clone(&pace), bytes, conversion)).await }).await
 }
 
 async fn whole(body: Body, bytes_max: usize) -> Result<Bytes, Status> {
@@ -112,8 +116,9 @@ fn translate_each(
     body: Body,
     bytes_max: usize,
     share: MemoryShare,
+    sender: Sender,
 ) -> impl Stream<Item = Result<Bytes, Status>> + Send {
-    let reading = Reading { body, objects: Objects::new(bytes_max), input, share };
+    let reading = Reading { body, objects: Objects::new(bytes_max), input, share, sender };
     stream::try_unfold(
         reading,
         |mut reading| async move { Ok(reading.next().await?.map(|message| (message, reading))) },
@@ -126,13 +131,14 @@ struct Reading {
     input: MessageDescriptor,
     /// The memory of `objects`.
     share: MemoryShare,
+    sender: Sender,
 }
 
 impl Reading {
     async fn next(&mut self) -> Result<Option<Bytes>, Status> {
         loop {
             if let Some(object) = self.objects.next()? {
-                return message(&self.input, object, &self.share).await.map(Some);
+                return message(&self.input, object, &self.sender).await.map(Some);
             }
             match self.body.frame().await {
                 Some(Ok(frame)) => frame.data_ref().map_or((), |data| self.objects.push(data)),
@@ -153,17 +159,17 @@ mod tests {
     use futures::FutureExt;
 
     use super::*;
-    use crate::connection::request_memory::RequestMemory;
     use crate::gateway::routes::Routes;
+    use crate::user_pace::Paces;
 
     #[tokio::test]
     async fn a_short_text_with_many_objects_waits_for_a_turn() {
-        let (routes, share) = (Routes::new(), RequestMemory::default().share());
+        let (routes, sender) = (Routes::new(), Sender { address: Paces::default().of(""), login: None });
         let input = &routes.find("kv/txn").expect("a route").input;
         let text = |objects: usize| Bytes::from(format!("{{\"compare\":[{}{{}}]}}", "{},".repeat(objects)));
-        assert!(message(input, text(10), &share).now_or_never().is_some());
-        assert!(message(input, text(100), &share).now_or_never().is_none());
-        assert!(message(input, text(100), &share).await.is_ok());
+        assert!(message(input, text(10), &sender).now_or_never().is_some());
+        assert!(message(input, text(100), &sender).now_or_never().is_none());
+        assert!(message(input, text(100), &sender).await.is_ok());
     }
 
     #[test]

@@ -100,9 +100,8 @@ impl pb::lease_server::Lease for Lease {
     ) -> Answer<pb::LeaseTimeToLiveResponse> {
         let answered = self.context.answer(Method::LeaseTimeToLive, request, async |caller, request| {
             let pb::LeaseTimeToLiveRequest { id, keys } = request;
-            let keys_for = keys.then_some(&caller);
             let lease =
-                self.context.handle().leases().time_to_live(LeaseId::new(id), keys_for).await.map_err(status)?;
+                self.context.handle().leases().time_to_live(&caller, LeaseId::new(id), keys).await.map_err(status)?;
             let header = Some(self.context.header_now());
             Ok(match lease {
                 Some((life, keys)) => {
@@ -116,7 +115,8 @@ impl pb::lease_server::Lease for Lease {
 
     async fn lease_leases(&self, request: Request<pb::LeaseLeasesRequest>) -> Answer<pb::LeaseLeasesResponse> {
         let answered = self.context.answer(Method::LeaseLeases, request, async |caller, _| {
-            self.context.handle().auth().permit_leases(&caller).map_err(status)?;
+            let auth = self.context.handle().auth();
+            auth.with_catch_up(&caller, || auth.permit_leases(&caller)).await.map_err(status)?;
             let leases = self.context.handle().leases().list().into_iter();
             let leases = leases.map(|id| pb::LeaseStatus { id: id.get() }).collect();
             Ok(pb::LeaseLeasesResponse { header: Some(self.context.header_now()), leases })

@@ -152,12 +152,13 @@ impl ServiceContext {
         if extensions.get::<NeverRefused>().is_none() && !self.shared.user_rates.has_one_more(&caller.owner()) {
             return Err(too_many_requests());
         }
+        let auth = self.handle().auth();
         let permitted = match method.callers() {
-            Callers::Admins => self.handle().auth().permit_root(&caller),
-            Callers::Users => self.handle().auth().permit_user(&caller),
+            Callers::Admins => auth.with_catch_up(&caller, || auth.permit_root(&caller)).await,
+            Callers::Users => auth.permit_user(&caller),
             Callers::Everybody => Ok(()),
             Callers::Readers | Callers::Participants | Callers::Writers | Callers::Publishers | Callers::Owners => {
-                self.handle().auth().permit_login(&caller)
+                auth.permit_login(&caller)
             }
         };
         permitted.map_err(status)?;

@@ -310,8 +310,9 @@ impl Session {
         if let Some(trail) = &self.trail {
             trail.is_of(&identity.user);
         }
-        handle.auth().permit_login(&identity).map_err(status)?;
-        handle.auth().permit_read(&identity, &request.range).map_err(status)?;
+        let auth = handle.auth();
+        auth.permit_login(&identity).map_err(status)?;
+        auth.with_catch_up(&identity, || auth.permit_read(&identity, &request.range)).await.map_err(status)?;
         self.expires_at = expires_at;
         self.large.set_user(self.context.paces(), &identity.user);
         self.watchers.set_reader(self.memory.reader(&identity.user));

@@ -175,6 +175,10 @@ async fn claims_are_for_this_service_and_for_now() {
         json!({"sub": "s".repeat(300)}),
         json!({"sub": 7}),
         json!({"scope": ["locks:acquire"]}),
+        json!({"coord": null}),
+        json!({"coord": [{"ns": "pay", "kinds": null}]}),
+        json!({"coord": [{"ns": "pay", "prefix": null}]}),
+        json!({"coord": [{"ns": "pay", "verbs": null}]}),
         json!({"coord": {"ns": "pay"}}),
         json!({"coord": [{"ns": "pay", "unless": "tuesday"}]}),
     ] {

@@ -166,7 +166,7 @@ async fn keys_stay_valid_while_their_issuer_is_unreachable() {
     assert!(judge(&issuers, &key.sign(&claims())).await.is_ok());
 }
 
-/// Returns when a token gets this result. Each use checks the files, at most once a second.
+/// Returns when a token gets this result. The cache reads the files once a second.
 async fn until(issuers: &Issuers<AccessToken>, token: &str, counts: bool) {
     while judge(issuers, token).await.is_ok() != counts {
         pass(Duration::from_millis(1100)).await;

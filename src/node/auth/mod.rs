@@ -11,11 +11,14 @@ pub(crate) mod verified_tokens;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use consensus::beside_other_tasks;
-use model::{AuthCommand, Command, Identity, KeyRange, LeaseId, Permission, ROOT, Rejection, Revision, Right};
+use model::{AuthCommand, Command, Identity, KeyRange, LeaseId, Permission, ROOT, Rejection, Revision, Right, Rights};
+use recipes::names::notified_session;
 use state::{Auth, User};
+use tokio::time::timeout;
 
 use crate::auth::authentication::Tokens;
 use crate::auth::passwords::LoginPriority;
@@ -24,6 +27,9 @@ use crate::sub_handles::AccessControl;
 
 /// Maximum number of attempts of a login while users or roles change.
 const ATTEMPTS_MAX: usize = 8;
+
+/// Longest time for which a member tries to catch up before it refuses a user.
+const CATCH_UP_MAX: Duration = Duration::from_secs(2);
 
 impl AccessControl<'_> {
     /// Identifies the user of a token. The identity is anonymous while authentication is off.
@@ -42,7 +48,46 @@ impl AccessControl<'_> {
                 auth.is_login_current(&user, login).then(|| Identity::of_user(user, auth.revision()))
             }),
         };
-        identity.ok_or(Rejection::InvalidAuthToken)
+        let identity = identity.ok_or(Rejection::InvalidAuthToken)?;
+        // A member that is ahead has signed this token.
+        if self.revision().is_some_and(|known| known < identity.auth_revision) {
+            self.catch_up().await;
+        }
+        Ok(identity)
+    }
+
+    /// Runs a check of the local state. If the check refuses a user, this member catches up and runs it once more, because another member may
+    /// have granted the right a moment ago.
+    ///
+    /// # Errors
+    ///
+    /// Those of `check`.
+    pub async fn with_catch_up<T>(
+        self,
+        identity: &Identity,
+        check: impl Fn() -> Result<T, Rejection>,
+    ) -> Result<T, Rejection> {
+        match check() {
+            Err(Rejection::PermissionDenied) if identity.is_user() => {}
+            checked => return checked,
+        }
+        self.catch_up().await;
+        check()
+    }
+
+    /// Waits for all acknowledged changes. Without a quorum it gives up, and the local state decides.
+    async fn catch_up(self) {
+        // On the heap, because few requests need this large future.
+        _ = Box::pin(timeout(CATCH_UP_MAX, self.handle.confirm_reads())).await;
+    }
+
+    /// The same user at the present revision of users and roles, if the login is still valid. `None` if this member grants JSON Web Tokens,
+    /// because each change ends them.
+    pub(crate) fn refreshed(self, identity: Identity) -> Option<Identity> {
+        let auth = self.current();
+        let is_valid = matches!(self.handle.inner().authentication.tokens, Tokens::Simple(_))
+            && auth.is_login_current(&identity.user, identity.auth_revision);
+        is_valid.then(|| Identity::of_user(identity.user, auth.revision()))
     }
 
     /// Identifies the user of a verified certificate by its common name. The identity is anonymous while authentication is off.
@@ -143,13 +188,13 @@ impl AccessControl<'_> {
         if auth.permit_root(identity).is_ok() {
             return Ok(());
         }
-        let may_read = |keys: &BTreeSet<Bytes>| {
-            if keys.is_empty() { Ok(()) } else { auth.present_rights(identity)?.may_with_all(Right::Read, keys) }
+        let may_read = |id, keys: &BTreeSet<Bytes>| {
+            if keys.is_empty() { Ok(()) } else { may_list_keys(auth.present_rights(identity)?, id, keys) }
         };
         let reader = &self.handle.context().reader;
         beside_other_tasks(|| {
             let mut leases = self.handle.leases().list().into_iter();
-            leases.try_for_each(|id| reader.look_at_lease_keys(id, may_read).unwrap_or(Ok(())))
+            leases.try_for_each(|id| reader.look_at_lease_keys(id, |keys| may_read(id, keys)).unwrap_or(Ok(())))
         })
     }
 
@@ -315,4 +360,10 @@ impl AccessControl<'_> {
         self.handle.confirm_reads().await?;
         Ok(self.current())
     }
+}
+
+/// Checks the right to read all keys of a lease. For the notice to a session, the right to the session's record decides.
+pub(crate) fn may_list_keys(rights: &Rights, lease: LeaseId, keys: &BTreeSet<Bytes>) -> Result<(), Rejection> {
+    let is_notice = |key: &Bytes| notified_session(key, lease).is_some_and(|record| keys.contains(&record));
+    if rights.beyond(&[Right::Read], keys).all(is_notice) { Ok(()) } else { Err(Rejection::PermissionDenied) }
 }

@@ -147,7 +147,8 @@ impl Locks<'_> {
         proposal: ClaimProposal<R>,
     ) -> Result<(Decision, ClaimGuard), Error> {
         let ClaimProposal { recipe, records, gives_back, places } = proposal;
-        let gives_back = gives_back.map(|extent| GiveBack { records: records.clone(), extent });
+        let gives_back =
+            gives_back.map(|extent| GiveBack { user: identity.user.clone(), records: records.clone(), extent });
         let handle = self.handle.clone();
         let proposed = Box::pin(async move { handle.run(identity, recipe).await });
         let (revision, outcome, guard) = self.guarded(gives_back, proposed).await?;

@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 use std::convert::Infallible;
 
 use bytes::Bytes;
-use model::{Identity, KeyRange, RangeRequest, Revision};
-use recipes::{Contenders, Place, Queue, SemaphoreLimit, readers, sharers};
-use tokio::task::coop::consume_budget;
+use consensus::beside_other_tasks;
+use model::{Identity, KeyRange, KeyValue, RangeRequest, Revision};
+use recipes::{Contender, Contenders, Place, Queue, SemaphoreLimit, readers, sharers};
 
 use crate::error::Error;
+use crate::handle::KEYS_AT_ONCE;
 use crate::sub_handles::Locks;
 
 /// Counts of the claims in a line at one revision.
@@ -25,7 +26,6 @@ pub struct ClaimCounts {
 }
 
 /// Lines of claims at one revision.
-#[derive(Default)]
 struct LinesAtRevision {
     lines: BTreeMap<Bytes, Queue>,
     limit: Option<SemaphoreLimit>,
@@ -58,33 +58,43 @@ impl Locks<'_> {
     ///
     /// See [`Error`].
     pub async fn count(self, identity: &Identity, place: &Place, revision: Revision) -> Result<ClaimCounts, Error> {
-        let mut contenders = LinesAtRevision::default();
         let read = |range| RangeRequest { serializable: true, ..RangeRequest::new(range).at(revision) };
+        let (mut lines, mut limit) = (Vec::new(), None);
         for prefix in place.lines() {
-            let mut queue = Queue::default();
-            for kv in self.handle.range(identity, read(KeyRange::prefix(prefix.clone()))).await?.kvs {
-                consume_budget().await;
-                queue.join(&kv);
-            }
-            contenders.lines.insert(prefix, queue);
+            let kvs = self.handle.range(identity, read(KeyRange::prefix(prefix.clone()))).await?.kvs;
+            lines.push((prefix, kvs));
         }
-        if let Place::Permits { limit, .. } = place {
-            let kvs = self.handle.range(identity, read(KeyRange::Single(limit.clone()))).await?.kvs;
-            contenders.limit = kvs.first().map(|kv| SemaphoreLimit::read(&kv.value));
+        if let Place::Permits { limit: key, .. } = place {
+            let kvs = self.handle.range(identity, read(KeyRange::Single(key.clone()))).await?.kvs;
+            limit = kvs.first().map(|kv| SemaphoreLimit::read(&kv.value));
         }
+        if lines.iter().all(|(_, kvs)| kvs.len() <= KEYS_AT_ONCE) {
+            return Ok(ClaimCounts::of(place, lines, limit));
+        }
+        let _turn = self.handle.inner().followed_keys.turn(&identity.user).await;
+        Ok(beside_other_tasks(|| ClaimCounts::of(place, lines, limit)))
+    }
+}
+
+impl ClaimCounts {
+    /// Counts the claims among the keys of each line of a place. Also frees the keys, which takes long if they are many.
+    fn of(place: &Place, lines: Vec<(Bytes, Vec<KeyValue>)>, limit: Option<SemaphoreLimit>) -> Self {
+        let queue = |kvs: Vec<KeyValue>| Queue::from(kvs.iter().map(Contender::of).collect::<Vec<_>>());
+        let lines = lines.into_iter().map(|(prefix, kvs)| (prefix, queue(kvs))).collect();
+        let mut contenders = LinesAtRevision { lines, limit, nobody: Queue::default() };
         let Ok(counts) = place.claim_counts(&mut contenders);
         let Ok(line) = contenders.line(place.line());
         let sharers = sharers(place.line());
         let mut places = line.iter().filter(|contender| !contender.key.starts_with(&sharers));
         let last = counts.holders.checked_sub(1).and_then(|ahead| places.nth(ahead));
         let Some(last) = last else {
-            return Ok(ClaimCounts { counts, last_holder: Revision::ZERO, held: 0, is_shared: false });
+            return Self { counts, last_holder: Revision::ZERO, held: 0, is_shared: false };
         };
-        Ok(ClaimCounts {
+        Self {
             counts,
             last_holder: last.create_revision,
             held: line.weight_ahead_of(last.create_revision, &last.key) + u64::from(last.weight),
             is_shared: last.key.starts_with(&readers(place.line())) || line.len() > counts.places,
-        })
+        }
     }
 }

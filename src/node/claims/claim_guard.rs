@@ -81,6 +81,8 @@ impl ClaimingOutcome for NominateOutcome {
 /// Key and condition with which a claim is given up.
 #[derive(Clone, Debug)]
 pub(crate) struct GiveBack {
+    /// The user of the request.
+    pub(crate) user: String,
     /// Prefix of the key of its record; the session follows.
     pub(crate) records: Bytes,
     /// Condition that the log checks.
@@ -90,15 +92,15 @@ pub(crate) struct GiveBack {
 /// Claim that a request has made. Dropping the guard gives the claim up, unless [`Self::keep`] was called.
 #[derive(Debug)]
 pub(crate) struct ClaimGuard {
-    made: Option<Box<(Handle, GiveUp)>>,
+    made: Option<Box<(Handle, String, GiveUp)>>,
 }
 
 impl ClaimGuard {
     /// Guards the new claim in `outcome`, if `gives_back` is set.
     fn of(handle: &Handle, gives_back: Option<GiveBack>, outcome: &impl ClaimingOutcome) -> Self {
-        let made = gives_back.zip(outcome.new_claim()).map(|(GiveBack { records, extent }, (lease, token))| {
+        let made = gives_back.zip(outcome.new_claim()).map(|(GiveBack { user, records, extent }, (lease, token))| {
             let record = contender_key(&records, lease);
-            Box::new((handle.plain(), GiveUp { record, token: Some(token), extent }))
+            Box::new((handle.plain(), user, GiveUp { record, token: Some(token), extent }))
         });
         Self { made }
     }
@@ -113,10 +115,11 @@ impl ClaimGuard {
 impl Drop for ClaimGuard {
     fn drop(&mut self) {
         let Some(made) = self.made.take() else { return };
-        let (handle, give_up) = *made;
+        let (handle, user, give_up) = *made;
         tokio::spawn(async move {
             // If this fails too, the claim ends with its session. The member acts for the cluster here, not for the client.
-            if let Err(error) = handle.run(Identity::cluster(), give_up).await {
+            let run = || Box::pin(handle.run(Identity::cluster(), give_up));
+            if let Some(Err(error)) = handle.inner().give_ups.in_turn(user, run).await {
                 tracing::debug!(%error, "could not give back the place of a client that hung up");
             }
         });

@@ -11,6 +11,7 @@ pub(crate) mod claim_outcome;
 pub(crate) mod claim_request;
 pub(crate) mod claimable;
 pub(crate) mod contender_limit;
+pub(crate) mod give_ups;
 pub(crate) mod local_contenders;
 pub(crate) mod priority_elections;
 pub(crate) mod session_feed;

@@ -33,7 +33,8 @@ impl Elections<'_> {
     /// Dropping the future gives up a candidacy that it made.
     pub async fn nominate(self, identity: Identity, nominate: Nominate, wait: Duration) -> Result<ClaimOutcome, Error> {
         let (prefix, deadline) = (nominate.prefix.clone(), Instant::now() + wait);
-        let gives_back = GiveBack { records: candidates(&prefix), extent: GiveUpExtent::IfUnseen };
+        let gives_back =
+            GiveBack { user: identity.user.clone(), records: candidates(&prefix), extent: GiveUpExtent::IfUnseen };
         // From before the proposal, because the client can lose its rights before it gets the outcome.
         let auth = self.handle.auth().if_enabled();
         let (revision, outcome, place) =

@@ -6,8 +6,8 @@
 //! - The task takes all changes that are ready together. So a request can miss a revision, and its condition must stay true once it is.
 //! - The task reads with the rights of the member. Each request checks the rights of its own client.
 
-use std::any::Any;
-use std::sync::{Arc, Weak};
+use std::any::TypeId;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -21,6 +21,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use crate::coordination::client_wait::wait_for_clients;
 use crate::coordination::key_follower::{KeyFollower, Keys, KeysUpdate};
 use crate::error::{Error, Unavailable};
+use crate::followed_keys::AnyInbox;
 use crate::handle::{Handle, KEYS_AT_ONCE};
 
 /// Maximum number of requests that the task has not taken yet. Further ones wait.
@@ -83,8 +84,11 @@ impl Handle {
     ) -> Result<Summary<S>, Error> {
         let (range, deadline) = (KeyRange::prefix(prefix.clone()), Instant::now() + wait);
         let waited = async {
+            let id = (prefix.clone(), TypeId::of::<S>());
+            let shared = self.inner().followed_keys.inboxes.get_or_create(&id, Arc::default);
             // On the heap, because many requests wait.
-            let inbox = Box::pin(self.inbox(caller, prefix, summarise)).await?;
+            let inbox = Box::pin(shared.get_or_try_init(|| self.start_shared(caller, id, summarise))).await?;
+            let inbox: &Inbox<S> = inbox.downcast_ref().expect("the id has the type");
             match wait_for_clients(deadline, inbox.wait(since, is_met)).await {
                 Ok(summary) => summary,
                 Err(_elapsed) => inbox.wait(since, |_| true).await,
@@ -94,36 +98,24 @@ impl Handle {
         self.auth().watch_permission(caller).during(may_read, waited).await?
     }
 
-    /// Finds the task of a prefix, or starts it. The first read counts towards the limits of `caller`.
-    async fn inbox<S: Send + Sync + 'static>(
+    /// Starts the task for the prefix in `id`. The first read counts towards the limits of `caller`.
+    async fn start_shared<S: Send + Sync + 'static>(
         &self,
         caller: &Identity,
-        prefix: &Bytes,
+        id: (Bytes, TypeId),
         summarise: impl Fn(&Keys) -> S + Send + 'static,
-    ) -> Result<Arc<Inbox<S>>, Error> {
-        let followed = &self.inner().followed_keys;
-        if let Some(inbox) = followed.shared(prefix) {
-            return Ok(inbox);
-        }
-        let _turn = followed.turn_to_share(prefix).await;
-        if let Some(inbox) = followed.shared(prefix) {
-            return Ok(inbox);
-        }
-        let follower = self.follow_keys(caller, KeyRange::prefix(prefix.clone())).await?.for_member()?;
-        let (sender, arrivals) = mpsc::channel(ARRIVALS_MAX);
-        let inbox = Arc::new(Inbox(sender));
-        let entry: Weak<dyn Any + Send + Sync> = Arc::<Inbox<S>>::downgrade(&inbox);
-        followed.share(prefix.clone(), Weak::clone(&entry));
-        let (member, prefix) = (self.plain(), prefix.clone());
+    ) -> Result<AnyInbox, Error> {
+        let follower = self.follow_keys(caller, KeyRange::prefix(id.0.clone())).await?.for_member()?;
+        let (member, (sender, arrivals)) = (self.plain(), mpsc::channel(ARRIVALS_MAX));
         let mut task = SharedFollower { follower, arrivals, waiters: Vec::new(), needed: Revision::ZERO };
         tokio::spawn(async move {
-            let ended = task.run(summarise).await;
-            member.inner().followed_keys.unshare(&prefix, &entry);
-            if let Err(error) = ended {
+            if let Err(error) = task.run(summarise).await {
+                // Later requests start a new task.
+                member.inner().followed_keys.inboxes.remove(&id);
                 task.refuse_all(&error).await;
             }
         });
-        Ok(inbox)
+        Ok(Box::new(Inbox(sender)))
     }
 }
 

@@ -3,11 +3,14 @@
 //! The waiting requests of a barrier share one follower of its keys. The end of a stream never counts as a change. A request that made a party's
 //! key and is dropped before its answer deletes the key; so does the member when the client loses the right to it. A party's session lives while
 //! its request waits.
+//!
+//! A party passes a barrier only if it was present when the barrier opened. The follower can miss revisions, so for a party whose key is gone, the
+//! history decides.
 
 use std::time::Duration;
 
 use bytes::Bytes;
-use model::{Identity, KeyRange, KeyValue, RangeRequest, Revision, Rights};
+use model::{Identity, KeyRange, KeyValue, RangeRequest, Rejection, Revision, Rights};
 use recipes::sync::{Arrive, ArriveOutcome, Enter, EnterOutcome, Leave, LeaveOutcome, Round};
 use recipes::{GiveUpExtent, Recipe};
 
@@ -16,9 +19,6 @@ use crate::coordination::key_follower::Keys;
 use crate::coordination::shared_follower::Summary;
 use crate::error::{Error, Unavailable};
 use crate::sub_handles::Barriers;
-
-/// Maximum number of versions of a cyclic barrier's record that a party reads to find the end of its generation.
-const GENERATIONS_BACK_MAX: usize = 16;
 
 /// Outcome of a wait at a barrier.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -48,22 +48,17 @@ struct Parties {
     oldest: Option<Revision>,
     /// Whether the round of a double barrier is ready.
     is_ready: bool,
-    /// The generation of a cyclic barrier; 0 without a record.
-    generation: u64,
 }
 
 impl Parties {
     /// Summarises the barrier with `prefix`, whose parties are in `folder`.
     fn of(prefix: &[u8], folder: &[u8], keys: &Keys) -> Self {
-        let part = |name: &[u8]| keys.get(&[prefix, name].concat());
         let parties = keys.iter().filter(|kv| kv.key.starts_with(folder));
         let parties: Vec<_> = parties.map(|kv| (kv.key.clone(), kv.create_revision)).collect();
-        let cycle = part(b"generation").and_then(|kv| recipes::sync::cycle(&kv.value));
         Self {
             oldest: parties.iter().map(|(_, created)| *created).min(),
             keys: parties,
-            is_ready: part(b"ready").is_some(),
-            generation: cycle.map_or(0, |(generation, _parties)| generation),
+            is_ready: keys.get(&[prefix, b"ready"].concat()).is_some(),
         }
     }
 
@@ -131,7 +126,11 @@ impl Barriers<'_> {
         let waiters = Bytes::from([&prefix[..], b"waiters/"].concat());
         let ready = Bytes::from([&prefix[..], b"ready"].concat());
         // No party returns to a round that is ready, and the round may be ready because of this party.
-        let gives_back = GiveBack { records: waiters.clone(), extent: GiveUpExtent::IfUncounted(ready) };
+        let gives_back = GiveBack {
+            user: identity.user.clone(),
+            records: waiters.clone(),
+            extent: GiveUpExtent::IfUncounted(ready),
+        };
         let (revision, outcome, place) = self.take_place(identity.clone(), gives_back, enter).await?;
         let EnterOutcome::Entering { party, is_new, generation, present } = outcome else {
             return Ok((revision, place.keep(WaitOutcome::Decided(outcome))));
@@ -144,7 +143,10 @@ impl Barriers<'_> {
         let decided = self.handle.sessions().while_renewing(&identity, party.lease, decided);
         let (revision, met) = match permission.during(may_enter, decided).await?? {
             Some((_, now)) if !now.has(&party) => {
-                (self.handle.revision(), self.lost_in(&identity, record, party, is_new, generation).await?)
+                let is_open = |record: &[u8]| Round::read(record).ready >= generation;
+                let has_passed = Box::pin(self.has_passed(&identity, &party, &record, is_open)).await?;
+                let ready = EnterOutcome::Ready { party, is_new, generation };
+                (self.handle.revision(), if has_passed { WaitOutcome::Decided(ready) } else { WaitOutcome::Lost })
             }
             Some((revision, now)) if now.is_ready => {
                 (revision, WaitOutcome::Decided(EnterOutcome::Ready { party, is_new, generation }))
@@ -156,21 +158,6 @@ impl Barriers<'_> {
             }
         };
         Ok((revision, place.keep(met)))
-    }
-
-    /// Returns the outcome for a party whose key was deleted: its round may have become ready before.
-    async fn lost_in(
-        self,
-        identity: &Identity,
-        record: Bytes,
-        party: KeyValue,
-        is_new: bool,
-        generation: u64,
-    ) -> Result<WaitOutcome<EnterOutcome>, Error> {
-        if self.round(identity, record).await?.ready == generation {
-            return Ok(WaitOutcome::Decided(EnterOutcome::Ready { party, is_new, generation }));
-        }
-        Ok(WaitOutcome::Lost)
     }
 
     /// Reads the present round of a double barrier.
@@ -226,7 +213,8 @@ impl Barriers<'_> {
     ) -> Result<(Revision, WaitOutcome<ArriveOutcome>), Error> {
         let prefix = arrive.prefix.clone();
         let parties = Bytes::from([&prefix[..], b"parties/"].concat());
-        let gives_back = GiveBack { records: parties.clone(), extent: GiveUpExtent::IfUnseen };
+        let gives_back =
+            GiveBack { user: identity.user.clone(), records: parties.clone(), extent: GiveUpExtent::IfUnseen };
         let (revision, outcome, place) = self.take_place(identity.clone(), gives_back, arrive).await?;
         let ArriveOutcome::Waiting { party, is_new, generation, arrived } = outcome else {
             return Ok((revision, place.keep(WaitOutcome::Decided(outcome))));
@@ -234,22 +222,17 @@ impl Barriers<'_> {
         let mut permission = self.handle.auth().watch_permission(&identity);
         let may_arrive = |rights: &Rights| rights.may_have_place(&parties, &party.key);
         let own = party.clone();
-        let is_met = move |now: &Parties| now.generation > generation || !now.has(&own);
+        let is_met = move |now: &Parties| !now.has(&own);
         let decided = self.wait_for_parties(&identity, (&prefix, &parties), revision, wait, is_met);
         let decided = self.handle.sessions().while_renewing(&identity, party.lease, decided);
         let (revision, met) = match permission.during(may_arrive, decided).await?? {
-            Some((revision, now)) if now.generation > generation => {
-                let is_lost = Box::pin(self.has_left_early(&identity, &prefix, &party, generation, revision)).await;
-                (
-                    revision,
-                    if is_lost {
-                        WaitOutcome::Lost
-                    } else {
-                        WaitOutcome::Decided(ArriveOutcome::Tripped { generation })
-                    },
-                )
+            Some((revision, now)) if !now.has(&party) => {
+                let record = Bytes::from([&prefix[..], b"generation"].concat());
+                let is_open = |record: &[u8]| recipes::sync::cycle(record).is_some_and(|(now, _)| now > generation);
+                let has_passed = Box::pin(self.has_passed(&identity, &party, &record, is_open)).await?;
+                let tripped = ArriveOutcome::Tripped { generation };
+                (revision, if has_passed { WaitOutcome::Decided(tripped) } else { WaitOutcome::Lost })
             }
-            Some((_, now)) if !now.has(&party) => (self.handle.revision(), WaitOutcome::Lost),
             last => {
                 let arrived = last.map_or(arrived, |(_, now)| now.keys.len());
                 let outcome = ArriveOutcome::Waiting { party, is_new, generation, arrived };
@@ -259,30 +242,39 @@ impl Barriers<'_> {
         Ok((revision, place.keep(met)))
     }
 
-    /// Whether a party was gone before its generation tripped, at `revision` or earlier. One summary can cover both changes, so the history decides.
-    /// A party counts as present if the trip is compacted, or very many generations ago.
-    async fn has_left_early(
+    /// Whether a party was present when its barrier opened. From that revision on, `is_open` is true for the value of `record`. Returns false if
+    /// the history that would show it is compacted.
+    async fn has_passed(
         self,
         identity: &Identity,
-        prefix: &[u8],
         party: &KeyValue,
-        generation: u64,
-        mut revision: Revision,
-    ) -> bool {
-        let record = Bytes::from([prefix, b"generation"].concat());
-        let read = |key: &Bytes, revision| {
-            let key = RangeRequest::new(KeyRange::Single(key.clone()));
-            self.handle.range(identity, RangeRequest { revision, serializable: true, ..key })
-        };
-        for _ in 0..GENERATIONS_BACK_MAX {
-            let Ok(found) = read(&record, revision).await else { return false };
-            let is_later = |kv: &&KeyValue| recipes::sync::cycle(&kv.value).is_some_and(|(now, _)| now > generation);
-            let Some(later) = found.kvs.first().filter(is_later) else {
-                let found = read(&party.key, revision).await;
-                return found.is_ok_and(|found| found.kvs.iter().all(|kv| kv.create_revision != party.create_revision));
-            };
-            revision = Revision::new(later.mod_revision.get() - 1);
+        record: &Bytes,
+        is_open: impl Fn(&[u8]) -> bool,
+    ) -> Result<bool, Error> {
+        let open_since = |found: Option<KeyValue>| found.filter(|kv| is_open(&kv.value)).map(|kv| kv.mod_revision);
+        let is_own = |found: Option<KeyValue>| found.is_some_and(|kv| kv.create_revision == party.create_revision);
+        let Some(mut open) = open_since(self.key_at(identity, record, Revision::ZERO).await?) else { return Ok(false) };
+        // Usually the last change of the record has opened the barrier. Otherwise a binary search finds that change.
+        if is_own(self.key_at(identity, &party.key, open.previous()).await?) {
+            return Ok(true);
         }
-        false
+        let mut closed = party.mod_revision;
+        while closed.next() < open {
+            let middle = Revision::new(closed.get().midpoint(open.get()));
+            match open_since(self.key_at(identity, record, middle).await?) {
+                Some(since) => open = since,
+                None => closed = middle,
+            }
+        }
+        Ok(is_own(self.key_at(identity, &party.key, open.previous()).await?))
+    }
+
+    /// Reads a key at a revision from the local state. Returns `None` also if the revision is compacted.
+    async fn key_at(self, identity: &Identity, key: &Bytes, revision: Revision) -> Result<Option<KeyValue>, Error> {
+        let read = RangeRequest { revision, serializable: true, ..RangeRequest::new(KeyRange::Single(key.clone())) };
+        match self.handle.range(identity, read).await {
+            Err(Error::Rejected(Rejection::Compacted)) => Ok(None),
+            read => Ok(read?.kvs.into_iter().next()),
+        }
     }
 }

@@ -10,10 +10,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
-use consensus::Leadership;
+use consensus::{Leadership, beside_other_tasks};
 use futures::StreamExt;
 use futures::stream;
-use model::{AppliedBatch, Event, EventKind, KeyRange, KeyValue, RangeRequest, Rejection, Term};
+use model::{AppliedBatch, Event, EventKind, KeyRange, KeyValue, RangeRequest, Rejection, Term, namespace_of};
 use recipes::Command;
 use recipes::config::{EndWait, TIMERS, Timer, Wait};
 use recipes::sync::{Schedule, ScheduleTimer, Tick};
@@ -72,11 +72,13 @@ impl TimerClock {
         loop {
             let leadership = *announced.borrow_and_update();
             if leadership != known {
-                (known, timers, is_complete) = (leadership, Timers::default(), false);
+                (known, is_complete) = (leadership, false);
+                // Clients can set millions of timers.
+                beside_other_tasks(|| timers = Timers::default());
             }
             let wake = match leadership {
                 Leadership::Leader { term } => {
-                    is_complete = is_complete || self.read_again(&mut timers);
+                    is_complete = is_complete || beside_other_tasks(|| self.read_again(&mut timers));
                     let next = self.end_due(term, &mut timers).await;
                     if is_complete { next } else { Some(Instant::now() + RETRY_AFTER) }
                 }
@@ -109,7 +111,7 @@ impl TimerClock {
         let end = |(key, ending): (Bytes, Result<Ending, Stuck>)| async move { (key, self.end(term, ending).await) };
         let mut ended: Vec<_> = stream::iter(short).map(end).buffer_unordered(PROPOSALS_MAX).collect().await;
         // Those that get no turn are due again later.
-        ended.extend(one_by_one(long.into_iter().map(end).collect()).await);
+        ended.extend(one_by_one(in_turns(long).into_iter().map(end).collect()).await);
         let (mut failed, mut last) = (0, None);
         for (key, result) in ended {
             match result {
@@ -171,6 +173,16 @@ impl TimerClock {
         let command = Command::Tick(Tick { key, due_ms, next_ms, value: cron::text_of(due_ms).into() });
         Ok(Ending { command, is_long })
     }
+}
+
+/// Orders items with the keys of timers so that their namespaces take turns. Otherwise one namespace could use up each [`LONG_TURN`].
+fn in_turns<T>(mut items: Vec<(Bytes, T)>) -> Vec<(Bytes, T)> {
+    let mut turns = BTreeMap::<Option<Vec<u8>>, usize>::new();
+    items.sort_by_cached_key(|(key, _)| {
+        let namespace = key.strip_prefix(TIMERS).and_then(namespace_of).map(|(namespace, _)| namespace.to_vec());
+        *turns.entry(namespace).and_modify(|turn| *turn += 1).or_default()
+    });
+    items
 }
 
 /// Runs proposals one after the other for a [`LONG_TURN`], and drops the rest. Other writes get about half of the time.
@@ -442,6 +454,14 @@ mod tests {
             begun
         };
         assert_eq!(one_by_one((0..100).map(proposal).collect()).await, [0, 400, 800]);
+    }
+
+    #[test]
+    fn namespaces_take_turns_with_their_long_commands() {
+        let item = |name: &'static str| (timer(name, 5, "").key, name);
+        let ordered = in_turns(["/a/1", "/a/2", "/a/3", "/b/1", "/b/2"].map(item).to_vec());
+        let names: Vec<_> = ordered.into_iter().map(|(_, name)| name).collect();
+        assert_eq!(names, ["/a/1", "/b/1", "/a/2", "/b/2", "/a/3"]);
     }
 
     #[test]

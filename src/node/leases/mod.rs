@@ -24,6 +24,7 @@ use recipes::{OpenSession, PutExpiring, PutExpiringOutcome};
 use state::{LeaseInfo, Outcome};
 use tokio::time::{Instant, timeout_at};
 
+use crate::auth::may_list_keys;
 use crate::error::{Error, Unavailable};
 use crate::leases::keeper::KeeperHandle;
 use crate::sub_handles::{AccessControl, Leases};
@@ -196,24 +197,34 @@ impl Leases<'_> {
         self.ask_authority(here, there).await
     }
 
-    /// Remaining life of a lease, and the keys attached to it if `keys_for` names a client; `None` when there is no such lease.
+    /// Remaining life of a lease, and the keys attached to it if `with_keys`; `None` when there is no such lease.
     ///
     /// # Errors
     ///
-    /// As [`AccessControl::permit_read`](crate::AccessControl::permit_read) for a client that may not read all of the keys; see [`Error`].
+    /// As [`AccessControl::permit_read`](crate::AccessControl::permit_read) for a client that asks for keys and may not read all of them. If the
+    /// lease has an owner and keys, also for a client that may neither renew it nor read one of its keys. See [`Error`].
     pub async fn time_to_live(
         self,
+        identity: &Identity,
         id: LeaseId,
-        keys_for: Option<&Identity>,
+        with_keys: bool,
     ) -> Result<Option<(LeaseLife, Vec<Bytes>)>, Error> {
         let Some(life) = self.lives(&[id]).await?.pop().flatten() else { return Ok(None) };
         // The leader may be ahead of this member, whose state has the keys.
         self.handle.confirm_reads().await?;
         let auth = self.handle.auth().current();
+        let rights = auth.present_rights(identity)?;
+        let has_owner = self.info(id).is_some_and(|lease| !lease.owner.is_empty());
+        let is_of_another = has_owner && self.handle.auth().permit_renewal(identity, id).is_err();
         let attached = self.handle.context().reader.look_at_lease_keys(id, |keys| {
-            let Some(identity) = keys_for else { return Ok(Vec::new()) };
-            auth.present_rights(identity)?.may_with_all(Right::Read, keys)?;
-            Ok::<_, Rejection>(copied(keys))
+            if with_keys {
+                return may_list_keys(rights, id, keys).map(|()| copied(keys));
+            }
+            // Clients of etcd read a key and then the TTL of its lease. The key may be gone by then.
+            if is_of_another && !keys.is_empty() {
+                rights.may_with_any(Right::Read, keys)?;
+            }
+            Ok(Vec::new())
         });
         Ok(attached.transpose()?.map(|keys| (life, keys)))
     }

@@ -1,7 +1,7 @@
 //! Sessions: opening, finding and following them. A session is a lease with a record that describes it.
 
 use bytes::Bytes;
-use model::{Identity, LeaseId};
+use model::{Identity, KeyRange, KeyValue, LeaseId, RangeRequest, Rejection};
 use recipes::{OpenChosenSession, OpenSession, SessionOutcome, SessionRecord, contender_key};
 use state::LeaseInfo;
 
@@ -89,13 +89,46 @@ impl Sessions<'_> {
         record: &[u8],
     ) -> Result<Option<LeaseInfo>, Error> {
         let is_open = self.is_open(lease, record).await?;
-        // Also for a missing session, so that the answer does not show the namespace of an id.
-        self.handle.auth().current().present_rights(identity)?.may_take_part(record)?;
-        if !is_open {
-            return Ok(None);
-        }
-        self.handle.auth().permit_renewal(identity, lease)?;
-        Ok(self.handle.leases().info(lease))
+        let auth = self.handle.auth();
+        let find = || {
+            // Also for a missing session, so that the answer does not show the namespace of an id.
+            auth.current().present_rights(identity)?.may_take_part(record)?;
+            // The session may have ended while this member caught up.
+            if !is_open || !self.handle.context().reader.is_attached(lease, record) {
+                return Ok(None);
+            }
+            auth.permit_renewal(identity, lease)?;
+            Ok(self.handle.leases().info(lease))
+        };
+        Ok(auth.with_catch_up(identity, find).await?)
+    }
+
+    /// Reads the record of a session. A key with its name on another lease does not count. An owner that may renew its session needs no right to
+    /// read the key.
+    ///
+    /// # Errors
+    ///
+    /// See [`Error`].
+    pub async fn record(self, identity: &Identity, lease: LeaseId, key: Bytes) -> Result<Option<KeyValue>, Error> {
+        let request = RangeRequest::new(KeyRange::Single(key.clone()));
+        let mut read = match self.handle.range(identity, request.clone()).await {
+            Err(Error::Rejected(Rejection::PermissionDenied)) => {
+                let (auth, reader) = (self.handle.auth(), &self.handle.context().reader);
+                auth.current().present_rights(identity)?.may_take_part(&key)?;
+                let read = reader.range(&request)?;
+                let Some(info) = reader.lease(lease).filter(|_| reader.is_attached(lease, &key)) else {
+                    return Ok(None);
+                };
+                auth.permit_renewal(identity, lease)?;
+                // The second read excludes the record of an earlier session with this id.
+                if !identity.owns(&info.owner) || reader.range(&request)?.kvs != read.kvs {
+                    return Err(Rejection::PermissionDenied.into());
+                }
+                read
+            }
+            read => read?,
+        };
+        Ok(read.kvs.pop().filter(|kv| kv.lease == lease))
     }
 
     /// Opens a feed of a session. It begins at a revision before the answer.

@@ -12,6 +12,7 @@ use watch::{Hub, HubHandle};
 
 use crate::apply_fanout::{ApplyFanout, AuthChangeNotifier, Followers};
 use crate::auth::authentication::Authentication;
+use crate::claims::give_ups::GiveUps;
 use crate::claims::waiters;
 use crate::cluster_health::HealthCache;
 use crate::config::Config;
@@ -205,6 +206,7 @@ fn spawn_services(
         keeper,
         waiters,
         turns: KeyedSemaphore::new(1),
+        give_ups: GiveUps::default(),
         session_streams: OpenStreams::default(),
         long_reads: LongRequests::reads(),
         large_reads: LongRequests::large_reads(),

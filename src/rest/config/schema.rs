@@ -146,7 +146,8 @@ pub(crate) async fn put(
 ) -> Result<Response, Problem> {
     // Checking a schema takes time from other clients of the namespace. So the permission is checked first.
     let own = KeyRange::Single(set.key("schema"));
-    rest.handle.auth().permit_some(&caller, Right::Edit, &own).map_err(Problem::of_write)?;
+    let auth = rest.handle.auth();
+    auth.with_catch_up(&caller, || auth.permit_some(&caller, Right::Edit, &own)).await.map_err(Problem::of_write)?;
     let schema = body::read(body, SCHEMA_BYTES_MAX, Kind::ValueTooLarge).await?;
     check(&rest, &set.namespace, schema.clone()).await?;
     write(&rest, &caller, &set, &headers, Some(schema)).await

@@ -136,7 +136,7 @@ pub(crate) async fn list(
     let list = Bytes::from(format!("{}?{asked:?}&{except:?}&{pattern}", namespace.as_str()));
     let page = Page::of(&mut query, &list)?;
     query.finish()?;
-    let mut kinds = kinds(&rest, &caller, &namespace, asked.as_deref())?;
+    let mut kinds = kinds(&rest, &caller, &namespace, asked.as_deref()).await?;
     if let Some(except) = except {
         let except = Kind::of_words(&except)?;
         kinds.retain(|kind| !except.contains(kind));
@@ -170,18 +170,25 @@ pub(crate) async fn list(
 }
 
 /// The requested kinds, or all that the caller may read.
-fn kinds(rest: &Rest, caller: &Identity, namespace: &Namespace, asked: Option<&str>) -> Result<Vec<Kind>, Problem> {
+async fn kinds(
+    rest: &Rest,
+    caller: &Identity,
+    namespace: &Namespace,
+    asked: Option<&str>,
+) -> Result<Vec<Kind>, Problem> {
     let permit = |kind: &Kind| kind.permit(rest, caller, namespace);
-    let Some(asked) = asked else {
+    let asked = asked.map(Kind::of_words).transpose()?;
+    let permitted = || {
+        if let Some(kinds) = &asked {
+            return kinds.iter().try_for_each(permit).map(|()| kinds.clone());
+        }
         let kinds: Vec<Kind> = Kind::all().filter(|kind| permit(kind).is_ok()).collect();
         if kinds.is_empty() {
-            permit(&Kind::Sessions).map_err(Problem::of_read)?;
+            permit(&Kind::Sessions)?;
         }
-        return Ok(kinds);
+        Ok(kinds)
     };
-    let kinds = Kind::of_words(asked)?;
-    kinds.iter().try_for_each(permit).map_err(Problem::of_read)?;
-    Ok(kinds)
+    rest.handle.auth().with_catch_up(caller, permitted).await.map_err(Problem::of_read)
 }
 
 /// Splits the position in a page token: the index of the kind, and the start within it.

@@ -67,7 +67,8 @@ impl FromRequestParts<Rest> for Guarded {
             let guards = if_lock(&parts.headers, &namespace)?;
             let identity = identify(parts, &rest).await.map_err(Problem::of_read)?.0;
             for Guard { prefix, .. } in &guards {
-                let permitted = rest.handle.auth().permit_read(&identity, &KeyRange::prefix(prefix.clone()));
+                let (auth, line) = (rest.handle.auth(), KeyRange::prefix(prefix.clone()));
+                let permitted = auth.with_catch_up(&identity, || auth.permit_read(&identity, &line)).await;
                 permitted.map_err(|rejection| unreadable(rejection, prefix))?;
             }
             rest.check_lines(&identity, guards.iter().map(|guard| &guard.prefix))?;

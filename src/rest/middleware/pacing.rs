@@ -9,25 +9,27 @@ use axum::response::Response;
 use crate::events::framing::is_stream;
 use crate::middleware::namespace_quota::may_wait;
 use crate::request::caller;
+use crate::routes::Work;
 use crate::state::Rest;
 
-/// Paces reads, writes that wait, requests for configurations, and the body of a stream. Other requests pass unchanged.
+/// Paces reads, writes that wait or are [costly](Work), and the body of a stream. Other requests pass unchanged.
 pub(crate) async fn pace<F>(rest: &Rest, request: Request, next: impl FnOnce(Request) -> F) -> Response
 where
     F: Future<Output = Response>,
 {
-    let route = request.extensions().get::<MatchedPath>().map_or("", MatchedPath::as_str);
+    let work = request.extensions().get::<MatchedPath>().and_then(|route| rest.work.get(route.as_str())).copied();
     let is_read = request.method() == Method::GET;
-    // These requests parse or list stored data. One key has a small limit.
-    let is_costly = route.contains("/configs") || (is_read && route != "/v1/kv/{*key}");
-    // A party that leaves can wait too.
+    let is_costly = work == Some(Work::Costly) || (is_read && work != Some(Work::Light));
     let is_waiting_write =
-        !is_read && rest.handle.auth().is_enabled() && (may_wait(&request) || route.contains("/parties/"));
+        !is_read && rest.handle.auth().is_enabled() && (work == Some(Work::Waiting) || may_wait(&request));
     if !is_read && !is_costly && !is_waiting_write {
         return next(request).await;
     }
     let (mut parts, body) = request.into_parts();
     let user = caller::identify_early(&mut parts, rest).await;
+    if is_costly && !is_read {
+        parts.extensions.insert(rest.paces.of(&user));
+    }
     let request = Request::from_parts(parts, body);
     if is_waiting_write && !is_costly {
         let answer = pin!(next(request));

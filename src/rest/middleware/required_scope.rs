@@ -58,21 +58,19 @@ impl RequiredScope {
         Some(Self { scope: format!("{}:{verb}", scope_kind.name()), keys })
     }
 
-    /// The same for a user of the cluster, whose roles grant keys instead of scopes: the keys of the resource, its metadata, the sessions that
-    /// hold it, and their notices.
+    /// The same for a user of the cluster, whose roles grant keys instead of scopes: the keys of the resource, its metadata, and the sessions
+    /// that hold it.
     pub(crate) fn of_role(self, callers: Callers) -> Problem {
-        let is_read = callers == Callers::Readers;
+        let is_report = callers == Callers::Owners && self.scope.starts_with(ScopeKind::Config.name());
+        let is_read = callers == Callers::Readers || is_report;
         let access = if is_read { "read" } else { "readwrite" };
         let mut needed = vec![self.keys.clone()];
         let is_recipe = !self.scope.starts_with("kv:") && !self.scope.starts_with(ScopeKind::Config.name());
         let parts = self.keys.strip_prefix('/').and_then(|path| path.split_once('/'));
         if let Some((namespace, resource)) = parts.filter(|_| is_recipe) {
             let is_resource = !resource.starts_with('_');
-            let beside = [
-                (is_resource, format!("_meta/{resource}")),
-                (is_resource && !is_read, "_sessions/".to_owned()),
-                (!is_read, "_notices/".to_owned()),
-            ];
+            let beside =
+                [(is_resource, format!("_meta/{resource}")), (is_resource && !is_read, "_sessions/".to_owned())];
             needed.extend(
                 beside.into_iter().filter(|(is_needed, _)| *is_needed).map(|(_, key)| format!("/{namespace}/{key}")),
             );
@@ -81,9 +79,16 @@ impl RequiredScope {
         let keys: Vec<_> = needed.iter().map(|key| format!("\"{}/\"", key.trim_end_matches('/'))).collect();
         let single: Vec<_> = needed.iter().filter(|key| !key.ends_with('/')).map(|key| format!("{key:?}")).collect();
         let single = if single.is_empty() { String::new() } else { format!(", and for {}", single.join(", ")) };
+        let further = if is_report {
+            ", and with write permission for a key in the folder clients/ of the configuration"
+        } else if is_recipe && matches!(callers, Callers::Owners | Callers::Participants) {
+            "; to use an existing session, the user also needs this permission for all keys of the session"
+        } else {
+            ""
+        };
         let denied = Rejection::PermissionDenied;
         let detail = format!(
-            "{denied}; the user needs a role with {access} permission for keys that begin with {}{single}",
+            "{denied}; the user needs a role with {access} permission for keys that begin with {}{single}{further}",
             keys.join(", ")
         );
         Problem::new(Kind::PermissionDenied, detail)
@@ -123,6 +128,19 @@ mod tests {
     fn need(callers: Callers, uri: &str) -> Option<(String, String)> {
         let home = Namespace::parse("pay").unwrap();
         RequiredScope::of(callers, &uri.parse().unwrap(), &home).map(|need| (need.scope, need.keys))
+    }
+
+    #[test]
+    fn a_refusal_names_the_rights_for_reports_and_sessions() {
+        for (uri, part) in [
+            ("/v1/configs/shop/prod/clients/a", "with read permission"),
+            ("/v1/configs/shop/prod/clients/a", "folder clients/"),
+            ("/v1/locks/a/claims/1f", "all keys of the session"),
+        ] {
+            let required = RequiredScope::of(Callers::Owners, &uri.parse().unwrap(), &Namespace::default()).unwrap();
+            let problem = required.of_role(Callers::Owners);
+            assert!(problem.detail().contains(part), "{}", problem.detail());
+        }
     }
 
     #[test]

@@ -147,7 +147,7 @@ problems! {
         "The set has no release, or the item, release, label, schema or rollout does not exist. `detail` names it.";
     ConfigTooLarge("config-too-large", CONFLICT, "The configuration is too large"):
         "A draft has at most 10,000 items and 16 MiB, because its publication delays other writes. Nothing was written. Delete items with PATCH \
-         …/draft and null values, or split the set.";
+         …/draft and null values, or split the set. A rollout or a rollback changes at most 2,000 items.";
     ClientConflict("client-conflict", CONFLICT, "Another process reports under this name"):
         "Rollouts count clients by name, so each process needs its own name. `detail` names the other session. Nothing was written. After a \
          restart, the name is free when the old session has ended.";

@@ -1,6 +1,8 @@
 //! Bodies of requests, bounded in size and in time.
 
-use api::{ARRIVAL_DEADLINE, RequestMemoryExceeded, convert, whole_body};
+use std::sync::Arc;
+
+use api::{ARRIVAL_DEADLINE, Pace, RequestMemoryExceeded, convert, whole_body};
 use axum::body::{Body, HttpBody};
 use axum::extract::{FromRequest, Request};
 use axum::http::header::CONTENT_TYPE;
@@ -31,8 +33,11 @@ where
     type Rejection = Problem;
 
     async fn from_request(request: Request, _: &S) -> Result<Self, Problem> {
+        // Only requests for configurations have large bodies. They carry the pace of their user.
+        let pace = request.extensions().get::<Arc<Pace>>().cloned();
         let text = read_json(request, BYTES_MAX).await?;
-        convert(text.len(), move || parse(&text)).await.map(Self)
+        let Some(pace) = pace else { return parse(&text).map(Self) };
+        convert(pace, text.len(), move || parse(&text)).await.map(Self)
     }
 }
 

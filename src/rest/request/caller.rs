@@ -100,8 +100,10 @@ async fn permit_change(parts: &mut Parts, rest: &Rest, identity: &Identity) -> R
     let params = Params::of(parts, rest).await?;
     let keys =
         if is_config { vec![KeyRange::prefix(set_of(&params)?.prefix())] } else { params.resource()?.all_keys() };
-    let permitted = keys.iter().map(|keys| rest.handle.auth().permit_some(identity, right, keys));
-    permitted.reduce(Result::or).unwrap_or(Ok(())).map_err(Problem::of_read)
+    let auth = rest.handle.auth();
+    let permit =
+        || keys.iter().map(|keys| auth.permit_some(identity, right, keys)).reduce(Result::or).unwrap_or(Ok(()));
+    auth.with_catch_up(identity, permit).await.map_err(Problem::of_read)
 }
 
 impl FromRequestParts<Rest> for Caller {

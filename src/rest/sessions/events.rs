@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use axum::extract::State;
-use axum::http::HeaderMap;
+use axum::http::{HeaderMap, Method};
 use axum::response::Response;
 use futures::StreamExt;
 use futures::future::BoxFuture;
@@ -101,6 +101,7 @@ pub(crate) struct SessionEnded {
 pub(crate) async fn follow(
     State(rest): State<Rest>,
     Call(caller, SessionPath { namespace, session: id }): Call<SessionPath>,
+    method: Method,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
     let framing = Framing::accepted(&headers).unwrap_or(Framing::EventStream);
@@ -108,9 +109,11 @@ pub(crate) async fn follow(
     let record = record.ok_or_else(|| not_found(id))?;
     // After the read, which has brought this member up to date.
     let info = rest.handle.sessions().find_own(&caller, id.lease(), &namespace.session_record(id)).await;
-    info.map_err(Problem::of_read)?.ok_or_else(|| not_found(id))?;
+    let info = info.map_err(Problem::of_read)?.ok_or_else(|| not_found(id))?;
     let feed = rest.handle.sessions().follow(id.lease()).await.map_err(Problem::of_read)?;
-    let grace = record.disconnect_grace_s.and_then(|seconds| i64::try_from(seconds).ok());
+    // HEAD opens no stream, so its end must not shorten the session.
+    let grace = record.disconnect_grace_s.filter(|_| method != Method::HEAD);
+    let grace = grace.and_then(|seconds| i64::try_from(seconds).ok());
     let grace = grace.map(|seconds| rest.handle.sessions().disconnect_grace(caller.identity(), id.lease(), seconds));
     if let Some(grace) = &grace {
         // Another stream may have closed just before. If this renewal fails, the client can still send a keepalive within the grace.
@@ -119,9 +122,13 @@ pub(crate) async fn follow(
     let session = Session::of(&rest, id, record, rest.handle.revision());
     let own = KeyRange::Single(namespace.session_record(id));
     let heartbeat = Heartbeat::new(rest.draining.clone(), caller.expires_at());
-    let heartbeat = heartbeat.while_permitted(&rest.handle, &caller, own, |rights, record| {
-        rights.may(Right::Read, record).and_then(|()| rights.may_take_part(record.start()))
-    });
+    let heartbeat = if caller.owns(&info.owner) {
+        heartbeat.while_permitted(&rest.handle, &caller, own, |rights, record| rights.may_take_part(record.start()))
+    } else {
+        heartbeat.while_permitted(&rest.handle, &caller, own, |rights, record| {
+            rights.may(Right::Read, record).and_then(|()| rights.may_take_part(record.start()))
+        })
+    };
     let mut events = SessionEvents {
         heartbeat,
         rest,
@@ -271,10 +278,17 @@ impl SessionEvents {
 
     async fn handle_change(&mut self, change: &SessionChange) {
         let notice = change.notice(&self.namespace.notice_key(self.id)).and_then(Notice::read);
-        if let Some(Notice { kind: NoticeKind::RevokeRequested, resource, reason, .. }) = notice {
+        if let Some(Notice { kind: NoticeKind::RevokeRequested, resource, reason, .. }) = notice
+            && self.may_use_session()
+        {
             self.frames.push_back(Frame::event("revoke-requested", &RevokeRequested { resource, reason }));
         }
         self.read_claims(|resource| change.touches(&resource.prefix())).await;
+    }
+
+    /// Whether the client may still use the session. Since the stream opened, the session may have got claims beyond the client's rights.
+    fn may_use_session(&self) -> bool {
+        self.rest.handle.auth().permit_renewal(&self.caller, self.id.lease()).is_ok() && !self.has_ended()
     }
 
     /// Whether the session has ended, even if another client has opened one with its id.
@@ -334,7 +348,7 @@ impl SessionEvents {
 
     /// Sends the end of a claim of a living session. If another client broke the claim, the session has a notice.
     async fn remove_claim(&mut self, KnownClaim { claim, token }: KnownClaim) {
-        let (reason, detail) = match Notice::find(self.rest.latest(&self.caller), &self.namespace, self.id).await {
+        let (reason, detail) = match Notice::find(&self.rest, &self.namespace, self.id).await {
             Some(notice) if notice.is_breaking(&claim.resource, token) => (LossReason::Broken, notice.reason),
             Some(_) | None => (LossReason::Released, None),
         };

@@ -73,7 +73,8 @@ async fn show_some(rest: &Rest, caller: &Identity, namespace: &Namespace, ids: &
     if ids.len() > IDS_MAX {
         return Err(Problem::invalid(format!("ids may have at most {IDS_MAX} entries")));
     }
-    rest.handle.auth().permit_read(caller, &KeyRange::prefix(namespace.session_records())).map_err(Problem::of_read)?;
+    let (auth, records) = (rest.handle.auth(), KeyRange::prefix(namespace.session_records()));
+    auth.with_catch_up(caller, || auth.permit_read(caller, &records)).await.map_err(Problem::of_read)?;
     let leases: Vec<LeaseId> = ids.iter().map(|id| id.lease()).collect();
     let lifetimes = lifetimes(rest, &leases).await;
     let revision = rest.handle.revision();

@@ -20,7 +20,7 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::http::header::LOCATION;
 use axum::response::{IntoResponse, Response};
-use model::{Identity, KeyRange, RangeRequest, Rejection, Revision};
+use model::{Identity, Rejection, Revision};
 use node::Error;
 use recipes::names::{Namespace, SessionId};
 use serde::{Deserialize, Serialize};
@@ -277,7 +277,6 @@ pub(crate) async fn find_record(
     namespace: &Namespace,
     id: SessionId,
 ) -> Result<Option<SessionRecord>, Error> {
-    let read = rest.handle.range(caller, RangeRequest::new(KeyRange::Single(namespace.session_record(id)))).await?;
-    let record = read.kvs.first().filter(|kv| kv.lease == id.lease());
-    Ok(record.map(SessionRecord::of))
+    let record = rest.handle.sessions().record(caller, id.lease(), namespace.session_record(id)).await?;
+    Ok(record.as_ref().map(SessionRecord::of))
 }

@@ -1,12 +1,12 @@
 //! Notices to a session about its claims. A notice is a key on the session's lease, one for each session and namespace. The session's streams follow
 //! it, and it ends with the session.
 
-use model::Revision;
+use model::{Identity, Revision};
 use recipes::RecordBound;
 use recipes::names::{Namespace, SessionId};
 use serde::{Deserialize, Serialize};
 
-use crate::state::ReadAt;
+use crate::state::Rest;
 
 /// A notice to a session about one claim.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -47,9 +47,9 @@ impl Notice {
         RecordBound::SMALL.read(value)
     }
 
-    /// The last notice to the session.
-    pub(crate) async fn find(at: ReadAt<'_>, namespace: &Namespace, session: SessionId) -> Option<Self> {
-        let kv = at.key(namespace.notice_key(session)).await.ok()??;
+    /// The last notice to the session. The member reads it with its own rights, so show it only to a client that may read the claim.
+    pub(crate) async fn find(rest: &Rest, namespace: &Namespace, session: SessionId) -> Option<Self> {
+        let kv = rest.latest(&Identity::cluster()).key(namespace.notice_key(session)).await.ok()??;
         Self::read(&kv.value)
     }
 

@@ -10,12 +10,13 @@ use bytes::Bytes;
 use model::{Event, EventKind, KeyRange, Revision};
 use recipes::{Contender, Queue};
 
+use crate::apply::discarded::{Discarded, FREED_BY_EVENT};
 use crate::apply::prefix_map::PrefixMap;
 use crate::layers::ReadView;
 use crate::read::scan::Merge;
 use crate::{DataSize, Fault};
 
-/// Maximum number of indexes in memory. Beyond it, those without messages are dropped, and if that is not enough, all.
+/// Maximum number of indexes in memory. Beyond it, the empty ones are dropped, and if that is not enough, all.
 const INDEXES_MAX: usize = 4_096;
 
 /// The indexes of all queues.
@@ -25,6 +26,7 @@ pub(crate) struct AvailableMessages {
     indexes: PrefixMap<Index>,
     /// Prefix of the messages by the prefix of their holds.
     by_holds: PrefixMap<Bytes>,
+    discarded: Discarded,
 }
 
 /// All messages of a queue.
@@ -44,7 +46,7 @@ struct Index {
 
 impl AvailableMessages {
     pub(crate) const fn new() -> Self {
-        Self { indexes: PrefixMap::new(), by_holds: PrefixMap::new() }
+        Self { indexes: PrefixMap::new(), by_holds: PrefixMap::new(), discarded: Discarded::new() }
     }
 
     /// The keys below `messages` without a key of the same name below `holds`, if there is an index of them. Also returns the
@@ -56,25 +58,34 @@ impl AvailableMessages {
     /// Builds that index from the state of `view`.
     pub(crate) fn build(&mut self, view: &ReadView, messages: &Bytes, holds: &Bytes) -> Result<(), Fault> {
         let index = Index::read(view, messages, holds)?;
+        self.discarded.free(index.held.len() + index.created.len() + index.available.len());
         if self.indexes.len() >= INDEXES_MAX {
             self.make_room();
         }
         if let Some(former) = self.indexes.remove(messages) {
             self.by_holds.remove(&former.holds);
+            self.discarded.add(former.into_entries());
         }
         if let Some(others) = self.by_holds.remove(holds) {
-            self.indexes.remove(&others);
+            self.discard(&others);
         }
         self.indexes.insert(messages, index);
         self.by_holds.insert(holds, Bytes::copy_from_slice(messages));
         Ok(())
     }
 
-    /// Drops the indexes of queues without messages, and all if that is not enough.
+    /// Drops the index of the messages with this prefix, if there is one.
+    fn discard(&mut self, messages: &[u8]) {
+        if let Some(index) = self.indexes.remove(messages) {
+            self.discarded.add(index.into_entries());
+        }
+    }
+
+    /// Drops the indexes of queues without messages and holds, and all if that is not enough.
     fn make_room(&mut self) {
-        self.indexes.retain(|index| !index.created.is_empty());
+        self.indexes.retain(|index| !index.created.is_empty() || !index.held.is_empty());
         if self.indexes.len() >= INDEXES_MAX {
-            self.indexes.clear();
+            self.discarded.add(self.indexes.take_all().flat_map(Index::into_entries));
         }
         let indexes = &self.indexes;
         self.by_holds.retain(|messages| indexes.get(messages).is_some());
@@ -82,6 +93,7 @@ impl AvailableMessages {
 
     /// Updates the indexes by an event.
     pub(crate) fn follow(&mut self, event: &Event) {
+        self.discarded.free(FREED_BY_EVENT);
         if self.indexes.is_empty() {
             return;
         }
@@ -89,6 +101,7 @@ impl AvailableMessages {
         let removed = self.indexes.visit(key, |messages, index| index.follow_message(messages, event));
         for (_, index) in removed {
             self.by_holds.remove(&index.holds);
+            self.discarded.add(index.into_entries());
         }
         let indexes = &mut self.indexes;
         let removed = self.by_holds.visit(key, |holds, messages| {
@@ -97,7 +110,7 @@ impl AvailableMessages {
             }
         });
         for (_, messages) in removed {
-            self.indexes.remove(&messages);
+            self.discard(&messages);
         }
     }
 }
@@ -127,6 +140,12 @@ impl Index {
         }
         let (held, created) = (held.into_iter().collect(), created.into_iter().collect());
         Ok(Self { holds: Bytes::copy_from_slice(holds), held, created, available: available.into(), size })
+    }
+
+    /// Takes the index apart into its names and keys.
+    fn into_entries(self) -> impl Iterator<Item = Bytes> {
+        let available = self.available.into_contenders().map(|message| message.key);
+        self.held.into_iter().chain(self.created.into_keys()).chain(available)
     }
 
     fn add(&mut self, messages: &[u8], name: &[u8], created: Revision) {
@@ -162,6 +181,35 @@ impl Index {
                 EventKind::Put => self.available.remove(*created, &key),
                 EventKind::Delete => self.available.insert(*created, &key, 1),
             }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use model::KeyValue;
+
+    use super::*;
+
+    #[test]
+    fn later_events_free_a_dropped_index_in_steps() {
+        let names: Vec<Bytes> = (0..2 * FREED_BY_EVENT).map(|number| number.to_string().into()).collect();
+        let index = |held: &[Bytes]| Index {
+            holds: Bytes::new(),
+            held: held.iter().cloned().collect(),
+            created: BTreeMap::new(),
+            available: Queue::default(),
+            size: DataSize::default(),
+        };
+        let mut messages = AvailableMessages::new();
+        messages.indexes.insert(b"a/", index(&names));
+        messages.indexes.insert(b"a/b/", index(&[]));
+        // The key is in too many queues, so the first event drops the outer index.
+        let kv = KeyValue { key: "a/b/c".into(), ..KeyValue::default() };
+        let event = Event { kind: EventKind::Put, kv, previous: None };
+        for steps in 0..=2 {
+            messages.follow(&event);
+            assert_eq!(names.iter().filter(|name| name.is_unique()).count(), steps * FREED_BY_EVENT);
         }
     }
 }

@@ -190,8 +190,12 @@ impl Machine {
         let auth = Arc::clone(&self.auth);
         let rights = auth.rights(identity)?;
         let is_limited = !rights.is_all();
-        let (outcome, written) =
-            self.write(group, Caller { identity, rights }, |batch, _| command(batch, is_limited))?;
+        let (outcome, written) = self.write(group, Caller { identity, rights }, |batch, _| {
+            if is_limited {
+                batch.limit_deletes();
+            }
+            command(batch, is_limited)
+        })?;
         if is_limited {
             self.shared.leases.read().admit(&written.events)?;
         }

@@ -2,6 +2,7 @@
 
 pub(crate) mod available_messages;
 pub(crate) mod commands;
+pub(crate) mod discarded;
 pub(crate) mod expiry;
 pub(crate) mod forwarded_proposal_check;
 pub(crate) mod long_work;

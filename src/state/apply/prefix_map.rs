@@ -51,8 +51,9 @@ impl<T> PrefixMap<T> {
         self.entries.retain(|_, data| is_kept(data));
     }
 
-    pub(super) fn clear(&mut self) {
-        self.entries.clear();
+    /// Removes all entries, and returns their data.
+    pub(super) fn take_all(&mut self) -> impl Iterator<Item = T> + use<T> {
+        std::mem::take(&mut self.entries).into_values()
     }
 
     /// Visits the entries whose prefixes begin `key`, the longest first. Each step jumps to the greatest prefix that can

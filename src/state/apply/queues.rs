@@ -11,6 +11,7 @@ use model::{Event, EventKind, KeyRange, Rejection, Revision};
 use recipes::{Contender, Queue};
 
 use crate::apply::available_messages::AvailableMessages;
+use crate::apply::discarded::{Discarded, FREED_BY_EVENT};
 use crate::apply::long_work::{LongWork, work_on};
 use crate::apply::prefix_map::PrefixMap;
 use crate::apply::queue_heads::QueueHeads;
@@ -41,6 +42,7 @@ pub(crate) struct Line {
 #[derive(Debug)]
 pub(crate) struct Queues {
     by_prefix: PrefixMap<Line>,
+    discarded: Discarded,
     /// The messages of work queues.
     pub(crate) messages: AvailableMessages,
     heads: Arc<QueueHeads>,
@@ -51,7 +53,8 @@ pub(crate) struct Queues {
 impl Queues {
     /// An empty index. Readers find in `heads` when each queue got its first contender.
     pub(crate) const fn new(heads: Arc<QueueHeads>, long_work: LongWork) -> Self {
-        Self { by_prefix: PrefixMap::new(), messages: AvailableMessages::new(), heads, long_work }
+        let messages = AvailableMessages::new();
+        Self { by_prefix: PrefixMap::new(), discarded: Discarded::new(), messages, heads, long_work }
     }
 
     /// The queue of a prefix before the command of `batch`. Refuses one that is heavier than `weight_max`, whether or not it is in memory.
@@ -62,6 +65,7 @@ impl Queues {
             let mut line = Ok(Line::default());
             work_on(scan_weight(batch.view(), &range), self.long_work, &mut || line = scan(batch, &range, weight_max));
             let line = line?;
+            self.discarded.free(line.queue.len());
             if let Some(contender) = line.queue.nth(line.queue.len() / 2) {
                 // Drops some of the queues that have the same keys, if there are too many.
                 self.for_each_prefix_of(&contender.key, |_, _| {});
@@ -97,6 +101,7 @@ impl Queues {
 
     /// Updates the queues by an event of a command that was proposed at `now_ms`.
     pub(crate) fn follow(&mut self, event: &Event, now_ms: u64) {
+        self.discarded.free(FREED_BY_EVENT);
         if self.by_prefix.is_empty() {
             return;
         }
@@ -120,7 +125,8 @@ impl Queues {
 
     /// Visits the queues in which `key` contends, and drops some if there are too many.
     fn for_each_prefix_of(&mut self, key: &[u8], visit: impl FnMut(&Bytes, &mut Line)) {
-        for (prefix, _) in self.by_prefix.visit(key, visit) {
+        for (prefix, line) in self.by_prefix.visit(key, visit) {
+            self.discarded.add(line.queue.into_contenders());
             self.heads.change(&prefix, None, 0);
         }
     }
@@ -130,7 +136,7 @@ impl Queues {
             self.by_prefix.retain(|line| !line.queue.is_empty());
         }
         if self.by_prefix.len() >= QUEUES_MAX {
-            self.by_prefix.clear();
+            self.discarded.add(self.by_prefix.take_all().flat_map(|line| line.queue.into_contenders()));
             self.heads.clear();
         }
     }

@@ -13,7 +13,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use model::{Identity, KeyRange, KeyValue, LeaseId, PutRequest, Rejection, Revision, Right, Rights};
-use recipes::{Ledger, Owner, Queue};
+use recipes::{Ledger, Owner, Queue, contender_key};
 
 use crate::apply::queues::{LINE_WEIGHT_MAX, Queues};
 use crate::apply::write_batch::WriteBatch;
@@ -113,7 +113,14 @@ impl Ledger for BatchLedger<'_, '_> {
         let first;
         let key = match owner {
             Owner::Any => return Ok(()),
-            Owner::Session(lease) | Owner::Participant(lease) => {
+            Owner::Contender { prefix, folder, lease }
+                if rights
+                    .may_with_key(Right::Write, &contender_key(&[&prefix[..], folder].concat(), lease))
+                    .is_ok() =>
+            {
+                return Ok(());
+            }
+            Owner::Contender { lease, .. } | Owner::Participant(lease) => {
                 return Ok(self.caller.may_write_lease(self.batch.leases(), lease)?);
             }
             Owner::OfKey(key) => key,
@@ -193,9 +200,9 @@ impl Ledger for BatchLedger<'_, '_> {
         self.batch.leases().read().ends_with(id, key)
     }
 
-    fn read(&self, range: &KeyRange, limit: usize) -> Result<Vec<KeyValue>, ReadError> {
+    fn read(&self, range: &KeyRange, limit: usize, bytes_max: usize) -> Result<Vec<KeyValue>, ReadError> {
         self.caller.rights.may(Right::Read, range)?;
-        self.batch.read(range, limit)
+        self.batch.read(range, limit, bytes_max)
     }
 
     fn has_written(&self, key: &Bytes) -> bool {

@@ -23,11 +23,15 @@ use crate::read::range::{COST_MAX, Keys, cost};
 use crate::read::read_parts::{Piece, ReadParts, Recorder};
 use crate::read::scan::{self, Lane, Merge};
 use crate::stored::{Candidate, Version};
-use crate::{Fault, ReadError};
+use crate::{DataSize, Fault, ReadError};
 
 /// Number of keys up to which a linear search is used. Most commands have fewer, and an index costs more than that
 /// search.
 const UNINDEXED_MAX: usize = if cfg!(test) { 2 } else { 16 };
+
+/// Maximum [weight](DataSize::weight) of the wide deletes in one write of a user other than root. Members apply a lower limit before they
+/// propose the write, but its ranges can grow while it waits.
+const LIMITED_DELETES_MAX: i64 = if cfg!(test) { 1_000 } else { 150_000 };
 
 /// The writes of one command.
 pub(crate) struct WriteBatch<'a> {
@@ -51,6 +55,8 @@ pub(crate) struct WriteBatch<'a> {
     cost: Cell<usize>,
     /// The cost from which a recipe is refused.
     cost_max: usize,
+    /// [Weight](DataSize::weight) of the data that wide deletes may still remove.
+    deletes_left: i64,
     granted: Vec<Granted>,
     ended: Vec<LeaseId>,
     /// The same leases, for searches.
@@ -94,6 +100,7 @@ impl<'a> WriteBatch<'a> {
             records_scans: false,
             cost: Cell::new(0),
             cost_max: COST_MAX,
+            deletes_left: i64::MAX,
             granted: Vec::new(),
             ended: Vec::new(),
             ending: BTreeSet::new(),
@@ -229,6 +236,11 @@ impl<'a> WriteBatch<'a> {
         self.cost_max = cost_max;
     }
 
+    /// Limits the wide deletes to those that a user other than root may make.
+    pub(crate) const fn limit_deletes(&mut self) {
+        self.deletes_left = LIMITED_DELETES_MAX;
+    }
+
     /// The [cost] that a recipe may still have.
     pub(crate) const fn cost_left(&self) -> usize {
         self.cost_max.saturating_sub(self.cost.get())
@@ -323,12 +335,18 @@ impl<'a> WriteBatch<'a> {
             KeyRange::Single(key) => self.get(key)?.into_iter().for_each(|victim| self.delete_live(victim)),
             range => {
                 let (revision, mut copies) = (self.revision(), Copies::default());
+                let mut left = self.deletes_left;
                 let mut events = Vec::with_capacity(self.space_for(range));
                 for found in self.scan(range) {
                     let victim = found?.into_owned_kv(&mut copies)?;
                     self.charge(cost(&victim));
+                    left -= DataSize::of(&victim).weight();
+                    if left < 0 {
+                        return Err(Rejection::RequestTooLarge.into());
+                    }
                     events.push(delete_event(victim, revision));
                 }
+                self.deletes_left = left;
                 self.add_run(events);
                 self.parts.get_mut().clear(range);
             }
@@ -359,7 +377,7 @@ impl<'a> WriteBatch<'a> {
         match self.view.shared.key_counts.read().size_within(range).keys {
             0 => 0,
             // Two further blocks can lie partly in the range.
-            keys => usize::try_from(keys + 2 * BLOCK_KEYS_MAX).unwrap_or(0),
+            keys => usize::try_from(self.deletes_left.min(keys + 2 * BLOCK_KEYS_MAX)).unwrap_or(0),
         }
     }
 
@@ -368,14 +386,18 @@ impl<'a> WriteBatch<'a> {
         self.push(delete_event(victim, self.revision()));
     }
 
-    /// The present versions of the first `limit` keys of `range`, in memory that may be kept. Refuses to read too much.
-    pub(crate) fn read(&self, range: &KeyRange, limit: usize) -> Result<Vec<KeyValue>, ReadError> {
-        let (mut copies, mut kvs) = (Copies::default(), Vec::new());
+    /// The keys for [`recipes::Ledger::read`], in memory that may be kept. Refuses to read too much.
+    pub(crate) fn read(&self, range: &KeyRange, limit: usize, bytes_max: usize) -> Result<Vec<KeyValue>, ReadError> {
+        let (mut copies, mut kvs, mut bytes) = (Copies::default(), Vec::new(), 0);
         for found in self.scan(range).take(limit) {
             let kv = found?.into_owned_kv(&mut copies)?;
             self.charge(cost(&kv));
             self.check_cost()?;
+            bytes += kv.value.len();
             kvs.push(kv);
+            if bytes > bytes_max {
+                break;
+            }
         }
         Ok(kvs)
     }

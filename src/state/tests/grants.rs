@@ -263,6 +263,19 @@ fn the_state_machine_limits_the_writes_of_users_other_than_root() {
 }
 
 #[test]
+fn the_state_machine_limits_one_wide_delete_of_a_user() {
+    let (mut rig, user) = (secured(), subject("u", &[Right::Read, Right::Write], "/pay/"));
+    for key in ["/pay/1", "/pay/2", "/pay/3", "/pay/4"] {
+        ok(&mut rig, &user, put(key, &"v".repeat(260 * 1024)));
+    }
+    let in_txn = Command::Txn(txn(vec![Op::Delete(delete_request("/pay/", "/pay0"))]));
+    for all in [delete("/pay/", "/pay0"), in_txn] {
+        assert_eq!(rig.reply_to(user.clone(), all).result, Err(Rejection::RequestTooLarge));
+    }
+    ok(&mut rig, &user, delete("/pay/", "/pay/4"));
+}
+
+#[test]
 fn a_session_needs_a_token_for_its_place_and_no_user_of_the_same_name_owns_it() {
     let mut rig = secured();
     let (owner, elsewhere) = (member("a"), subject("a", &[Right::Read, Right::Write], "/other/"));

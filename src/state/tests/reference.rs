@@ -407,8 +407,14 @@ impl Ledger for Reference {
         self.bound.get(key) == Some(&id)
     }
 
-    fn read(&self, range: &KeyRange, limit: usize) -> Answer<Vec<KeyValue>> {
-        Ok(self.live(range, Revision::new(i64::MAX)).into_iter().take(limit).collect())
+    fn read(&self, range: &KeyRange, limit: usize, bytes_max: usize) -> Answer<Vec<KeyValue>> {
+        let mut bytes = 0;
+        let fits = |kv: &KeyValue| {
+            let fits = bytes <= bytes_max;
+            bytes += kv.value.len();
+            fits
+        };
+        Ok(self.live(range, Revision::new(i64::MAX)).into_iter().take(limit).take_while(fits).collect())
     }
 
     fn has_written(&self, key: &Bytes) -> bool {

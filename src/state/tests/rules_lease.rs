@@ -295,7 +295,7 @@ proptest! {
         let granted: Vec<_> = writable.collect();
         let rights = Rights::new(false, &granted);
         let may = |key: &Bytes| granted.iter().any(|(_, range)| range.contains(key));
-        prop_assert_eq!(rights.may_with_all(Right::Write, &keys).is_ok(), keys.iter().all(may));
+        prop_assert_eq!(rights.may_with_any(Right::Write, &keys).is_ok(), keys.iter().any(may));
         prop_assert!(rights.beyond(&[Right::Write], &keys).eq(keys.iter().filter(|key| !may(key))));
     }
 }

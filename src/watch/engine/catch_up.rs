@@ -1,7 +1,7 @@
 //! Delivers missed events to watchers that are behind, from the recent changes or from scans of the history.
 //!
-//! If the changes are in memory, a watcher catches up as soon as its stream has space. Otherwise, the hub scans the history, one scan at a time. Each
-//! scan serves all watchers that are about equally far behind. The readers take turns. A scan starts at the watcher of its reader that is
+//! If the changes are in memory, a watcher catches up as soon as its stream has space. Otherwise, the hub scans the history. Each
+//! scan serves watchers that are about equally far behind. The readers take turns. A scan starts at the watcher of its reader that is
 //! furthest behind: this one soon reaches the others, and shares the remaining scans with them.
 
 use std::collections::BTreeMap;
@@ -106,8 +106,10 @@ impl Engine {
 
     /// Returns the next scan, if watchers need one. They wait until it is [finished](Self::finish_scan).
     pub(crate) fn next_scan(&mut self) -> Option<Scan> {
+        let needs_previous = |key| self.watchers.get(key).is_some_and(|watcher| watcher.prev_kv);
+        let (reader, watchers) = self.remote.next_turn(TARGETS_MAX, needs_previous)?;
         let (mut targets, mut range_bytes) = (Vec::new(), 0);
-        for (next, key) in self.remote.next_turn(TARGETS_MAX) {
+        for (next, key) in watchers {
             if range_bytes >= RANGE_BYTES_MAX {
                 break;
             }
@@ -117,12 +119,13 @@ impl Engine {
             let (range, filters, prev_kv) = (watcher.range.clone(), watcher.filters, watcher.prev_kv);
             targets.push(ScanTarget { watcher: key, range, filters, prev_kv, next });
         }
-        (!targets.is_empty()).then_some(Scan(targets))
+        Some(Scan { reader, targets })
     }
 
     /// Delivers the results of a scan. It skips watchers that were cancelled meanwhile. If a queue has no space, or its reader no memory,
     /// the watcher keeps its revision.
     pub(crate) fn finish_scan(&mut self, scanned: Scanned) {
+        self.remote.end_turn(scanned.reader.as_ref());
         let charges = self.charges(&scanned);
         for (key, finding) in scanned.findings {
             let Some(watcher) = self.watchers.get(key) else { continue };

@@ -505,6 +505,27 @@ fn readers_take_turns_in_the_history() {
 }
 
 #[test]
+fn no_reader_waits_for_the_previous_versions_of_another() {
+    for previous in [[true, false], [false, true]] {
+        let mut rig = restarted(0);
+        let streams = [("a", previous[0]), ("b", previous[1])].map(|(user, prev_kv)| {
+            let stream = rig.handle.open_stream(100);
+            stream.set_reader(ReaderId::of_user(user));
+            now(stream.create(WatchRequest { prev_kv, ..all().starting_at(revision(5)) })).unwrap();
+            stream
+        });
+        rig.engine.take_turn();
+        let slow = rig.engine.next_scan().unwrap();
+        assert_eq!(events(&rig.received(&streams[1])), pairs(&[(5, "b"), (6, "a")]));
+        now(streams[0].create(all().starting_at(revision(6)))).unwrap();
+        rig.engine.take_turn();
+        assert!(rig.engine.next_scan().is_none(), "a reader has one scan at a time");
+        rig.engine.finish_scan(slow.run(&rig.store).unwrap());
+        assert_eq!(events(&rig.received(&streams[0])).len(), 3);
+    }
+}
+
+#[test]
 fn a_scan_with_much_work_serves_fewer_watchers_and_skips_nothing() {
     let store = TestStore::with_read_max(0);
     let keys = ["b", "c"].map(|letter| letter.repeat(4000));

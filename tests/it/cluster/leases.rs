@@ -7,6 +7,7 @@ use proto::etcdserverpb::{LeaseGrantRequest, LeaseKeepAliveRequest, LeaseTimeToL
 
 use super::http::request;
 use super::members::{CALM, Cluster};
+use super::network::Condition;
 use super::program::Program;
 
 const TTL: Duration = Duration::from_secs(6);
@@ -85,7 +86,7 @@ async fn a_leader_that_is_not_confirmed_renews_nothing() {
 
 /// The follower gets no entries, but its calls reach the leader.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_follower_that_is_behind_renews_nothing_for_a_revoked_user() {
+async fn a_follower_that_is_behind_renews_by_the_present_roles() {
     if Program::chosen() == Program::Etcd {
         return;
     }
@@ -116,6 +117,12 @@ async fn a_follower_that_is_behind_renews_nothing_for_a_revoked_user() {
     assert_ne!(tokio::time::timeout(TTL / 12, status()).await.ok(), Some(200));
     cluster.network.heal();
     cluster.until("a refusal", async || (status().await == 403).then_some(())).await;
+
+    let login = post(leader, "/v3/auth/authenticate", "", r#"{"name":"root","password":"secret"}"#).await.body;
+    let root = format!("Authorization: Bearer {}\r\n", login["token"].as_str().expect("a token"));
+    cluster.network.set(leader, follower, Condition::Late(Duration::from_millis(100)));
+    assert_eq!(post(leader, "/v3/auth/user/grant", &root, r#"{"user":"ann","role":"root"}"#).await.status, 200);
+    assert_eq!(status().await, 200, "the follower catches up before it refuses");
 }
 
 /// K32: the leader changes twice during each TTL of a lease. Without renewals, the lease ends within twice its TTL.

@@ -163,7 +163,7 @@ async fn who_takes_no_answer_holds_nobody_up() {
 /// An orchestrator that shares the address would end a healthy member.
 #[tokio::test]
 async fn health_is_told_to_an_address_that_has_too_many_unfinished_requests() {
-    let member = secured_with(Options::default()).await;
+    let member = secured_with(Options { max_concurrent_streams: 20_000, ..Options::default() }).await;
     let mut stream = open(&member, &[]).await;
     let head = [&[0x83, 0x86][..], &literal(":path", "/v3/kv/range")].concat();
     let unfinished: Vec<u8> =
@@ -182,16 +182,21 @@ async fn health_is_told_to_an_address_that_has_too_many_unfinished_requests() {
 
 #[tokio::test]
 async fn a_connection_may_have_so_many_streams() {
-    let member = Member::start().await;
-    let mut stream = open(&member, &[]).await;
-    let mut head = [0; 9];
-    stream.read_exact(&mut head).await.expect("a frame");
-    assert_eq!((&head[..2], head[3]), (&[0, 0][..], SETTINGS));
-    let mut settings = vec![0; usize::from(head[2])];
-    stream.read_exact(&mut settings).await.expect("its payload");
-    let most = settings.chunks(6).find(|setting| setting[..2] == [0, 3]).expect("the number of streams");
-    assert_eq!(most[2..], 65_536_u32.to_be_bytes());
-    member.stop().await;
+    for (is_secured, max_concurrent_streams, expected) in
+        [(false, u32::MAX, 65_536_u32), (true, u32::MAX, 8192), (true, 20_000, 20_000)]
+    {
+        let options = Options { max_concurrent_streams, ..Options::default() };
+        let member = if is_secured { secured_with(options).await } else { Member::start_with(options).await };
+        let mut stream = open(&member, &[]).await;
+        let mut head = [0; 9];
+        stream.read_exact(&mut head).await.expect("a frame");
+        assert_eq!((&head[..2], head[3]), (&[0, 0][..], SETTINGS));
+        let mut settings = vec![0; usize::from(head[2])];
+        stream.read_exact(&mut settings).await.expect("its payload");
+        let most = settings.chunks(6).find(|setting| setting[..2] == [0, 3]).expect("the number of streams");
+        assert_eq!(most[2..], expected.to_be_bytes());
+        member.stop().await;
+    }
 }
 
 #[tokio::test]

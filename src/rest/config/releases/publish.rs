@@ -11,7 +11,7 @@ use axum::response::Response;
 use model::{KeyRange, KeyValue, Revision};
 use recipes::Outcome;
 use recipes::config::{
-    Content, ITEMS_MAX, Item, OnFailure, Plan, Publish, PublishOutcome, Rollout, Target, Write, number,
+    Content, ITEMS_MAX, Item, OnFailure, Plan, Publish, PublishOutcome, REVERTED_MAX, Rollout, Target, Write, number,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
@@ -270,6 +270,10 @@ pub(crate) async fn publish(
         let Composed { content, writes } = request.compose(&rest, &caller, &set, &basis).await?;
         check(&rest, &set, &content).await?;
         let (base, base_content) = basis.base;
+        let may_revert = request.rollback_to.is_some() || matches!(target, Target::Rollout { .. });
+        if may_revert && base.is_some() && content.difference(&base_content).len() > REVERTED_MAX {
+            return Err(too_many_changes());
+        }
         if is_dry {
             let answer = || {
                 let changes = diff(&base_content.items, &content.items);
@@ -367,6 +371,15 @@ async fn check(rest: &Rest, set: &ConfigSet, content: &Content) -> Result<(), Pr
     let instance = || content.items.iter().map(value).collect::<Result<Map<String, Value>, Problem>>();
     let instance = rest.rendering.run(&set.namespace, size(&content.items), instance).await?;
     schema::validate(rest, &set.namespace, text, Value::Object(instance)).await
+}
+
+/// The problem of a release with more changes than a draft can lose at once.
+fn too_many_changes() -> Problem {
+    let detail = format!(
+        "a release with \"rollout\", \"publish_at\" or \"rollback_to\" changes at most {REVERTED_MAX} items; publish the \
+         changes in parts, or move the label with PUT …/labels/{{label}}"
+    );
+    Problem::new(Kind::ConfigTooLarge, detail)
 }
 
 /// The version that the newest release must have, by the headers. 0 means that there must be none.

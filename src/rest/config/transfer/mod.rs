@@ -319,7 +319,8 @@ pub(crate) async fn import(
     check_namespace(&namespace)?;
     // Checks the permission before parsing, which takes time.
     let (right, all) = (if is_dry { Right::Read } else { Right::Edit }, KeyRange::prefix(all_sets(&namespace).into()));
-    rest.handle.auth().permit_some(&caller, right, &all).map_err(Problem::of_read)?;
+    let auth = rest.handle.auth();
+    auth.with_catch_up(&caller, || auth.permit_some(&caller, right, &all)).await.map_err(Problem::of_read)?;
     let request = rest.jobs.run(&namespace, move || incoming.read()).await??;
     // Checks all sets before writing any.
     let (mut checked, mut names) = (Vec::with_capacity(request.sets.len()), BTreeSet::new());
@@ -329,7 +330,7 @@ pub(crate) async fn import(
         }
         let set = CheckedSet::of(&rest, &namespace, set).await?;
         let own = KeyRange::prefix(set.set.prefix());
-        rest.handle.auth().permit_some(&caller, right, &own).map_err(Problem::of_read)?;
+        auth.with_catch_up(&caller, || auth.permit_some(&caller, right, &own)).await.map_err(Problem::of_read)?;
         checked.push(set);
         yield_now().await;
     }

@@ -1,10 +1,15 @@
 //! Barriers of all kinds: hold, wait, enter, leave and trip.
 
+use std::pin::pin;
+
 use http::Method;
-use model::{Identity, KeyRange};
+use model::{Identity, KeyRange, LeaseId};
+use node::WaitOutcome;
+use recipes::Session;
+use recipes::sync::{Arrive, ArriveOutcome, Enter};
 use serde_json::json;
 
-use crate::support::{Client, Member, PATIENCE, joined};
+use crate::support::{Client, Member, PATIENCE, joined, until_written};
 
 const STAGE: &str = "/v1/double-barriers/stage";
 const STEP: &str = "/v1/cyclic-barriers/step";
@@ -152,6 +157,56 @@ async fn a_cyclic_barrier_trips_and_stands_again() {
     client.put(&of(&first), r#"{"parties":3}"#).await.problem(409, "barrier-mismatch");
     client.delete(&of(&second)).await.expect(204);
     assert_eq!(parties(&client.get(STEP).await.expect(200)), 0);
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn a_party_that_sees_a_trip_late_passes_only_if_it_was_present() {
+    let member = Member::start().await;
+    let (client, handle, anyone) = (member.client, member.handle(), Identity::default);
+    let (prefix, other) = ("/default/cyclic-barriers/step/", format!("{STEP}/parties"));
+    let cases = [(false, 0, false), (false, 20, false), (true, 0, false), (true, 20, false), (true, 0, true)];
+    for (id, (leaves, later_trips, is_compacted)) in (1..).zip(cases) {
+        let lease = LeaseId::new(id);
+        handle.leases().grant(anyone(), lease, 600).await.unwrap();
+        let arrive = Arrive { prefix: prefix.into(), session: Session::Existing(lease), parties: 2, generation: None };
+        let mut late = pin!(handle.barriers().arrive(anyone(), arrive, PATIENCE));
+        until_written(&handle, &format!("{prefix}parties/"), late.as_mut()).await;
+        if leaves {
+            handle.leases().revoke(anyone(), lease).await.unwrap();
+            client.post(&other, r#"{"ttl":"1m","parties":2}"#).await.expect(202);
+        }
+        client.post(&other, r#"{"ttl":"1m","parties":2}"#).await.expect(200);
+        for _ in 0..later_trips {
+            client.post(&other, r#"{"ttl":"1m","parties":1}"#).await.expect(200);
+        }
+        if is_compacted {
+            handle.maintenance().compact(anyone(), handle.revision(), false).await.unwrap();
+        }
+        match late.await.unwrap().1 {
+            WaitOutcome::Lost if leaves => {}
+            WaitOutcome::Decided(ArriveOutcome::Tripped { .. }) if !leaves => {}
+            outcome => panic!("case {id}: {outcome:?}"),
+        }
+    }
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn a_party_that_was_gone_before_its_round_became_ready_is_lost() {
+    let member = Member::start().await;
+    let (client, handle, lease) = (member.client, member.handle(), LeaseId::new(1));
+    let other = async || client.post(&format!("{STAGE}/parties"), r#"{"ttl":"1m","parties":3}"#).await;
+    other().await.expect(202);
+    let (prefix, record) = ("/default/double-barriers/stage/", "/default/_meta/double-barriers/stage".into());
+    handle.leases().grant(Identity::default(), lease, 600).await.unwrap();
+    let enter = Enter { prefix: prefix.into(), record, session: Session::Existing(lease), count: 3 };
+    let mut late = pin!(handle.barriers().enter(Identity::default(), enter, PATIENCE));
+    until_written(&handle, &format!("{prefix}waiters/"), late.as_mut()).await;
+    handle.leases().revoke(Identity::default(), lease).await.unwrap();
+    other().await.expect(202);
+    other().await.expect(200);
+    assert_eq!(late.await.unwrap().1, WaitOutcome::Lost);
     member.stop().await;
 }
 

@@ -207,6 +207,24 @@ async fn a_value_that_a_client_could_not_use_does_not_come_back() {
 }
 
 #[tokio::test]
+async fn a_release_that_the_draft_may_lose_has_a_limit_for_its_changes() {
+    let member = Member::start().await;
+    let client = member.client;
+    publish(client, json!({"changes": {"a": 1}})).await.expect(201);
+    edit(client, (0..=2000).map(|number| (number.to_string(), 1)).collect()).await;
+    let rollout = json!({"rollout": {"steps": [{"percent": 100, "min_acks": 9}]}});
+    publish(client, rollout.clone()).await.problem(409, "config-too-large");
+    edit(client, json!({"0": null})).await;
+    publish(client, rollout).await.expect(201);
+    client.post(&format!("{SET}/rollout/abort"), "").await.expect(200);
+    assert_eq!(draft(client).await, json!({"a": 1}));
+    edit(client, (0..=2000).map(|number| (number.to_string(), 1)).collect()).await;
+    publish(client, json!({})).await.expect(201);
+    publish(client, json!({"rollback_to": 1})).await.problem(409, "config-too-large");
+    member.stop().await;
+}
+
+#[tokio::test]
 async fn one_request_takes_the_place_of_a_rollout() {
     let member = Member::start().await;
     let client = member.client;

@@ -1,17 +1,18 @@
 //! Clients that lose their permissions while they wait or follow a stream.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use http::Method;
-use model::{AuthCommand, Grant, Identity, LeaseId, PutRequest, ROOT, Rejection, Right, RightSet};
-use node::{CampaignRequest, ClaimRequest, Claimable, SessionRequest};
+use model::{AuthCommand, Grant, Identity, KeyRange, LeaseId, PutRequest, ROOT, Rejection, Right, RightSet};
+use node::{CampaignRequest, ClaimOutcome, ClaimRequest, Claimable, SessionRequest};
 use recipes::sync::Nominate;
 use tokio::task::yield_now;
 use tokio::time::{Instant, timeout};
 
-use crate::support::{KEEP, Member, PATIENCE, joined, secured};
+use crate::support::{KEEP, Member, PATIENCE, joined, secured, until_written};
 use crate::tenants::User;
 
 const LOCK: &str = "/v1/locks/l";
@@ -322,5 +323,48 @@ async fn a_waiting_claim_outlives_an_expired_token_but_not_a_withdrawn_one() {
             assert_eq!(left.is_none(), is_withdrawn, "{thing:?}");
         }
     }
+    member.stop().await;
+}
+
+/// An access token of a subject that may take part below `/pay/`.
+fn participant(subject: &str, is_withdrawn: Arc<AtomicBool>) -> Identity {
+    let grant = Grant::new(vec![(RightSet::of(&[Right::Read, Right::TakePart]), "/pay/".into())]).expect("a grant");
+    Identity::of_subject(format!("issuer#{subject}"), Arc::new(grant.until(u64::MAX, is_withdrawn)))
+}
+
+#[tokio::test]
+async fn a_waiting_request_stops_renewing_its_session_when_its_token_is_withdrawn() {
+    let member = secured(None).await;
+    let (handle, is_withdrawn, lease) = (member.handle(), Arc::<AtomicBool>::default(), LeaseId::new(1));
+    let (token, lock) = (participant("a", Arc::clone(&is_withdrawn)), "/pay/locks/l/");
+    handle.leases().grant(token.clone(), lease, 3).await.unwrap();
+    let claim = ClaimRequest::mutex(lock.into(), SessionRequest::Existing(lease));
+    let held = handle.locks().claim(token.clone(), claim).await.unwrap();
+    assert!(matches!(held, ClaimOutcome::Held { .. }), "{held:?}");
+    let until_free = async {
+        is_withdrawn.store(true, Ordering::Relaxed);
+        let is_free = |keys: &node::Keys| keys.is_empty().then_some(());
+        handle.wait_until(&Identity::cluster(), KeyRange::prefix(lock.into()), PATIENCE, is_free).await
+    };
+    assert_eq!(Box::pin(handle.sessions().while_renewing(&token, lease, until_free)).await, Ok(Some(())));
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn a_waiting_candidate_is_lost_although_another_subject_stands_with_its_session_id() {
+    let member = secured(None).await;
+    let (handle, election) = (member.handle(), "/pay/priority-elections/e/");
+    let [own, other] = ["a", "b"].map(|subject| participant(subject, Arc::default()));
+    let [leader, id] = two_leases(&member, &own).await;
+    let nominate =
+        |lease| Nominate { prefix: election.into(), session: recipes::Session::Existing(lease), value: "{}\n".into() };
+    handle.run(own.clone(), nominate(leader)).await.unwrap();
+    let mut late = pin!(handle.elections().nominate(own, nominate(id), PATIENCE));
+    until_written(&handle, election, late.as_mut()).await;
+    handle.leases().revoke(Identity::cluster(), id).await.unwrap();
+    handle.leases().grant(other.clone(), id, 600).await.unwrap();
+    handle.run(other, nominate(id)).await.unwrap();
+    handle.leases().revoke(Identity::cluster(), leader).await.unwrap();
+    assert_eq!(late.await, Ok(ClaimOutcome::Lost));
     member.stop().await;
 }

@@ -174,3 +174,16 @@ async fn a_stream_that_is_opened_in_time_brings_the_session_back() {
     client.get("/v1/sessions/1f/events").await.problem(404, "session-not-found");
     member.stop().await;
 }
+
+#[tokio::test]
+async fn a_head_request_is_no_stream() {
+    let member = Member::start().await;
+    let client = member.client;
+    let session = open(client, r#"{"ttl":"5m","disconnect_grace":0}"#).await;
+    // The end of a session would follow the answer, so a later round would see it.
+    for _ in 0..3 {
+        client.call(Method::HEAD, &format!("/v1/sessions/{session}/events"), &[], "").await.expect(200);
+        client.post(&format!("/v1/sessions/{session}/keepalive"), "{}").await.expect(200);
+    }
+    member.stop().await;
+}

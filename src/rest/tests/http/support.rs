@@ -2,12 +2,14 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::pin::Pin;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use api::{AccessTokens, FencingKeys, Options, SecretKey, Server};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::{Bytes, BytesMut};
+use futures::FutureExt;
 use http::{HeaderMap, Method, Request, Response};
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
@@ -350,6 +352,17 @@ pub(crate) fn seconds(duration: &Value) -> f64 {
 /// Waits for the result of a task.
 pub(crate) async fn joined<T>(task: JoinHandle<T>) -> T {
     timeout(PATIENCE, task).await.expect("the task ends").expect("without a panic")
+}
+
+/// Polls a request only until it has written a key below `prefix`. Like a request at a member that is behind, it then sees all later changes at once.
+pub(crate) async fn until_written(handle: &Handle, prefix: &str, mut request: Pin<&mut impl Future>) {
+    let (range, deadline) = (KeyRange::prefix(Bytes::copy_from_slice(prefix.as_bytes())), Instant::now() + PATIENCE);
+    let count = async || handle.count(&Identity::cluster(), range.clone()).await.expect("a count").0;
+    let before = count().await;
+    while count().await == before {
+        assert!(request.as_mut().now_or_never().is_none() && Instant::now() < deadline, "no key below {prefix}");
+        tokio::task::yield_now().await;
+    }
 }
 
 /// A member with authentication on, which trusts these issuers. The passwords of its users are their names: `svc` may

@@ -1,7 +1,7 @@
 //! Users of the cluster and the sessions of other tenants.
 
 use http::Method;
-use model::{Identity, LeaseId, ROOT};
+use model::{Access, AuthCommand, Identity, KeyRange, LeaseId, Permission, PutRequest, ROOT, Rejection};
 use serde_json::{Value, json};
 
 use crate::support::{Answer, Client, Issuer, Member, log_in, seconds, secured};
@@ -246,6 +246,122 @@ async fn a_client_that_may_write_nothing_cannot_use_a_lease_without_an_owner() {
         let user = identity_of(&member, name);
         assert_eq!(handle.leases().keep_alive_for(&user, lease).await.is_ok(), may, "{name}");
         assert_eq!(handle.leases().revoke(user, lease).await.is_ok(), may, "{name}");
+    }
+    drop(handle);
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn only_clients_with_a_right_to_a_lease_read_its_ttl() {
+    let member = secured(None).await;
+    let (handle, svc) = (member.handle(), identity_of(&member, "svc"));
+    let lease = handle.leases().grant(svc.clone(), LeaseId::NONE, 600).await.expect("a lease").1;
+    let alice = identity_of(&member, "alice");
+    assert!(handle.leases().time_to_live(&alice, lease, false).await.is_ok(), "it has no keys");
+    let put = model::PutRequest { key: "/default/a".into(), lease, ..Default::default() };
+    handle.put(svc, put).await.expect("its own key");
+    for (name, may) in [("svc", true), ("reader", true), ("alice", false), ("nobody", false)] {
+        let life = handle.leases().time_to_live(&identity_of(&member, name), lease, false).await;
+        assert_eq!(life.err(), (!may).then(|| model::Rejection::PermissionDenied.into()), "{name}");
+    }
+    drop(handle);
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn a_token_gets_only_the_notices_of_sessions_that_it_may_use() {
+    let issuer = Issuer::of("default");
+    let member = secured(issuer.believed()).await;
+    let svc = User::of(&member, "svc").await;
+    let [holder, other] = [("holder", "locks:acquire"), ("other", "sync:admin")]
+        .map(|(subject, scope)| User::with(&member, issuer.token(subject, scope)));
+    let opened = holder.call(Method::POST, "/v1/sessions", r#"{"ttl":"10m"}"#).await.expect(201);
+    let id = opened["id"].as_str().expect("a session");
+    let (stream, claim) = (format!("/v1/sessions/{id}/events"), format!("/v1/locks/pay/claims/{id}"));
+    // The session has no claim yet, so both may follow it.
+    let mut own = member.client.events(Method::GET, &stream, &[("authorization", holder.token.as_str())]).await;
+    let mut others = member.client.events(Method::GET, &stream, &[("authorization", other.token.as_str())]).await;
+    own.expect("session").await;
+    others.expect("session").await;
+    holder.call(Method::PUT, &claim, "{}").await.expect(201);
+    own.expect("granted").await;
+
+    svc.call(Method::POST, &format!("{claim}/revocation-requests"), r#"{"reason":"please"}"#).await.expect(202);
+    assert_eq!(own.expect("revoke-requested").await.data["reason"], "please");
+    let notice = format!("/v1/kv/%2Fdefault%2F_notices%2F{id}");
+    other.call(Method::GET, &notice, "").await.problem(403, "permission-denied");
+    svc.call(Method::DELETE, &format!("{claim}?force=true"), "").await.expect(204);
+    assert_eq!(own.expect("lost").await.data["reason"], "broken");
+    holder.call(Method::DELETE, &format!("/v1/sessions/{id}"), "").await.expect(204);
+    others.expect("ended").await;
+    drop((own, others));
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn a_reporter_reads_only_its_own_sessions() {
+    let member = secured(None).await;
+    let range = KeyRange::prefix("/default/config/shop/prod/clients/".into());
+    let permission = Permission { access: Access::Write, range };
+    let grant = AuthCommand::RoleGrantPermission { role: "alice".to_owned(), permission };
+    member.handle().auth().change(Identity::cluster(), grant).await.expect("a permission");
+    let (alice, svc) = (User::of(&member, "alice").await, User::of(&member, "svc").await);
+    let document = r#"{"ttl":"10m"}"#;
+    svc.call(Method::PUT, "/v1/sessions/2f", document).await.expect(201);
+    for status in [201, 200] {
+        alice.call(Method::PUT, "/v1/sessions/1f", document).await.expect(status);
+    }
+    alice.call(Method::GET, "/v1/sessions/1f", "").await.expect(200);
+    let headers = [("authorization", alice.token.as_str())];
+    let mut events = member.client.events(Method::GET, "/v1/sessions/1f/events", &headers).await;
+    events.expect("session").await;
+    for path in ["/v1/sessions", "/v1/sessions/2f", "/v1/sessions/2f/events"] {
+        alice.call(Method::GET, path, "").await.problem(403, "permission-denied");
+    }
+    alice.call(Method::DELETE, "/v1/sessions/1f", "").await.expect(204);
+    events.expect("ended").await;
+    alice.call(Method::GET, "/v1/sessions/1f", "").await.problem(404, "session-not-found");
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn an_admin_of_a_prefix_removes_a_contender_whose_session_has_other_keys() {
+    let issuer = Issuer::of("default");
+    let member = secured(issuer.believed()).await;
+    let svc = User::of(&member, "svc").await;
+    let place = json!({"ns": "default", "prefix": "zz"});
+    let with = |scope| User::with(&member, issuer.token_in(&place, "other", scope, 600));
+    let (admin, participant) = (with("elections:admin sync:admin"), with("elections:acquire sync:acquire"));
+    svc.call(Method::PUT, "/v1/sessions/1f", r#"{"ttl":"10m"}"#).await.expect(201);
+    svc.call(Method::PUT, "/v1/locks/job/claims/1f", "").await.expect(201);
+    for (path, document, status) in [
+        ("/v1/priority-elections/zz/candidates/1f", "", 201),
+        ("/v1/double-barriers/zz/parties/1f", r#"{"parties":1}"#, 200),
+    ] {
+        svc.call(Method::PUT, path, document).await.expect(status);
+        participant.call(Method::DELETE, path, "").await.problem(403, "permission-denied");
+        admin.call(Method::DELETE, path, "").await.expect(204);
+    }
+    assert_eq!(member.handle().leases().keys(LeaseId::new(0x1f)).len(), 2, "the record and the lock");
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn a_write_outlives_a_change_of_roles_unless_it_takes_the_login() {
+    let member = secured(None).await;
+    let handle = member.handle();
+    let svc = Identity::of_user("svc".to_owned(), handle.auth().current().revision());
+    let put = PutRequest { key: "/default/kv/a".into(), ..PutRequest::default() };
+    let name = || "svc".to_owned();
+    for (change, refusal) in [
+        (AuthCommand::RoleAdd { name: "other".to_owned() }, None),
+        (AuthCommand::UserRevokeRole { user: name(), role: name() }, Some(Rejection::PermissionDenied)),
+        (AuthCommand::UserDelete { name: name() }, Some(Rejection::AuthOldRevision)),
+        (AuthCommand::UserAdd { name: name(), password: None }, Some(Rejection::AuthOldRevision)),
+        (AuthCommand::UserGrantRole { user: name(), role: name() }, Some(Rejection::AuthOldRevision)),
+    ] {
+        handle.auth().change(Identity::cluster(), change).await.expect("a change");
+        assert_eq!(handle.put(svc.clone(), put.clone()).await.err(), refusal.map(node::Error::from));
     }
     drop(handle);
     member.stop().await;
