@@ -50,9 +50,11 @@ pub struct DropLatch {
     pub key: Bytes,
     /// Prefix of the keys of the parties that counted.
     pub parties: Bytes,
+    /// Whether an earlier command has deleted the latch, and only its parties remain. A newer latch with the same key then stays.
+    pub is_continued: bool,
 }
 
-wire!(DropLatch { key, parties });
+wire!(DropLatch { key, parties, is_continued });
 
 /// State of a latch after a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -73,7 +75,7 @@ pub enum LatchOutcome {
     },
     /// The latch does not exist.
     Missing,
-    /// The latch does not exist, but some of its parties remain. Repeat the command: it deletes more of them.
+    /// The latch does not exist, but some of its parties remain. Repeat the command, a [`DropLatch`] with `is_continued`: it deletes more of them.
     PartiesRemain,
 }
 
@@ -175,6 +177,10 @@ impl DropLatch {
 
     pub(crate) fn apply<L: Ledger>(&self, ledger: &mut L) -> Result<LatchOutcome, L::Fault> {
         let is_there = ledger.get(&self.key)?.is_some();
+        if is_there && self.is_continued {
+            // The newer latch began only after all earlier parties were deleted.
+            return Ok(LatchOutcome::Missing);
+        }
         let (counted, has_more) = parties(ledger, &self.parties)?;
         if is_there {
             ledger.delete(&self.key)?;

@@ -1,12 +1,11 @@
 //! Conversions of large messages between JSON and other formats. They can take seconds. So they run on separate
 //! threads, where they block no other request. Each client converts one at a time, so that threads remain for others.
 
-use std::panic::resume_unwind;
 use std::sync::Arc;
 
+use node::{in_own_task, output_of};
 use tokio::sync::Semaphore;
-use tokio::task::{JoinError, spawn_blocking};
-use tokio_util::task::AbortOnDropHandle;
+use tokio::task::spawn_blocking;
 
 use crate::user_pace::Pace;
 
@@ -41,20 +40,6 @@ pub async fn convert<T: Send + 'static>(
         output_of(converted.await).await
     })
     .await
-}
-
-/// Runs work that waits for a turn. A client can stop the polls of its stream, and the stream must not keep the turn then.
-pub(crate) async fn in_own_task<T: Send + 'static>(work: impl Future<Output = T> + Send + 'static) -> T {
-    output_of(AbortOnDropHandle::new(tokio::spawn(work)).await).await
-}
-
-async fn output_of<T>(ended: Result<T, JoinError>) -> T {
-    match ended.map_err(JoinError::try_into_panic) {
-        Ok(output) => output,
-        Err(Ok(panic)) => resume_unwind(panic),
-        // The runtime is shutting down.
-        Err(Err(_cancelled)) => std::future::pending().await,
-    }
 }
 
 #[cfg(test)]

@@ -379,8 +379,11 @@ impl Body for ResponseBody {
 #[cfg(test)]
 mod tests {
     use std::task::Waker;
+    use std::time::Duration;
 
+    use bytes::Bytes;
     use http_body_util::BodyExt;
+    use hyper_util::rt::{TokioExecutor, TokioIo};
 
     use super::*;
     use crate::connection::response_memory::ResponseMemory;
@@ -409,6 +412,32 @@ mod tests {
         assert_eq!(read(unread).await, (StatusCode::OK, "one answer of any length".into()));
         assert_eq!(read(answer("another")).await, (StatusCode::OK, "another".into()));
         assert!(answer("").body().is_end_stream());
+    }
+
+    /// Event streams rely on this when they wait for permits that other clients need.
+    #[tokio::test]
+    async fn a_pending_body_is_polled_although_its_client_does_not_read() {
+        let (near, far) = tokio::io::duplex(64 * 1024);
+        let (finish, mut finished) = tokio::sync::mpsc::channel(1);
+        let service = hyper::service::service_fn(move |_: Request<Incoming>| {
+            let finish = finish.clone();
+            let frame = async move {
+                tokio::task::yield_now().await;
+                finish.send(()).await.map(|()| Bytes::from_static(b"event"))
+            };
+            let body = axum::body::Body::from_stream(futures::stream::once(frame));
+            std::future::ready(Ok::<_, Infallible>(Response::new(body)))
+        });
+        let server = hyper::server::conn::http2::Builder::new(TokioExecutor::new());
+        tokio::spawn(server.serve_connection(TokioIo::new(far), service));
+        let mut client = hyper::client::conn::http2::Builder::new(TokioExecutor::new());
+        client.initial_stream_window_size(0_u32);
+        let (mut sender, connection) = client.handshake(TokioIo::new(near)).await.unwrap();
+        tokio::spawn(connection);
+        let request = Request::get("http://member/").body(http_body_util::Empty::<Bytes>::new()).unwrap();
+        let _unread = sender.send_request(request).await.unwrap();
+        let patience = Duration::from_secs(60);
+        assert_eq!(tokio::time::timeout(patience, finished.recv()).await.unwrap(), Some(()));
     }
 
     #[test]

@@ -15,11 +15,10 @@ use std::time::Duration;
 use axum::body::{Body, HttpBody};
 use axum::response::Response;
 use futures::StreamExt;
-use node::{WeakMap, beside_other_tasks};
+use node::{WeakMap, beside_other_tasks, in_own_task};
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{Instant, sleep};
-use tokio_util::task::AbortOnDropHandle;
 
 /// Duration of the work between two pauses.
 const SLICE: Duration = Duration::from_millis(20);
@@ -138,8 +137,7 @@ impl Pace {
         if self.pause_due().is_none() {
             return self.count_ahead(work);
         }
-        // The task fails only when the runtime stops.
-        _ = AbortOnDropHandle::new(tokio::spawn(async move { self.announce(work).await })).await;
+        in_own_task(async move { self.announce(work).await }).await;
     }
 
     /// Adds work that begins now.

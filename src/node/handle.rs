@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
-use consensus::{RaftMetrics, ReadIndexError};
+use consensus::{RaftMetrics, ReadIndexError, in_own_task};
 use model::{
     ClusterId, Command, DeleteRequest, DeleteResponse, Identity, Limits, LogIndex, MemberId, Op, PutRequest,
     PutResponse, RangeRequest, RangeResponse, Rejection, Revision, Right, Rights, Term, TxnRequest, TxnResponse,
@@ -29,7 +29,7 @@ use crate::followed_keys::FollowedKeys;
 use crate::keyed_semaphore::KeyedSemaphore;
 use crate::leases::keeper::KeeperHandle;
 use crate::leases::session_streams::OpenStreams;
-use crate::long_requests::{LongRequests, in_own_task, wait_for_store};
+use crate::long_requests::{LongRequests, wait_for_store};
 use crate::maintenance::corruption::Comparison;
 use crate::memory_budget::MemoryReservation;
 use crate::metrics::Metrics;

@@ -59,7 +59,7 @@ pub use cluster_health::{ClusterHealth, MemberHealth};
 pub use config::{AutoCompaction, ClusterState, Config, InitialCluster, PeerListen, PeerTls, QUOTA_BYTES, Upkeep};
 pub use consensus::{
     CATCH_UP_ENTRIES, DiskSpace, LeaseLife, Member, MemberChange, MembersError, PeerMetrics, RaftMetrics, Report,
-    Serve, TransferError, TransferMetrics, VotingRole, WaitingMember, beside_other_tasks,
+    Serve, TransferError, TransferMetrics, VotingRole, WaitingMember, beside_other_tasks, in_own_task, output_of,
 };
 pub use coordination::client_wait::{noting_waits, wait_for_clients, waited};
 pub use coordination::cron::{Cron, CronError};

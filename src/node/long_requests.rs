@@ -12,9 +12,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use state::Reader;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::task::JoinSet;
 
-use crate::error::{Error, Unavailable};
+use crate::error::Unavailable;
 use crate::keyed_semaphore::KeyedSemaphore;
 use crate::request_size::GARBAGE_MAX;
 
@@ -71,17 +70,6 @@ impl LongRequests {
         let of_all = Arc::clone(&self.all).acquire_owned().await.map_err(|_closed| Unavailable::Stopped)?;
         Ok(LongRequestPermit { _own: own, _of_all: of_all })
     }
-}
-
-/// Runs a request that waits for a permit in a task of its own. Dropping the future ends the task.
-///
-/// A stream is not polled while its client does not read. If the stream itself waited, it would get the permit and never release it.
-pub(crate) async fn in_own_task<T: Send + 'static>(
-    request: impl Future<Output = Result<T, Error>> + Send + 'static,
-) -> Result<T, Error> {
-    let mut task = JoinSet::new();
-    task.spawn(request);
-    task.join_next().await.and_then(Result::ok).ok_or(Unavailable::Stopped)?
 }
 
 /// Waits until the store has flushed the earlier long writes, and has removed their garbage. Otherwise, all writes would wait for the flush, and

@@ -66,7 +66,7 @@ pub(crate) fn admit(reader: &Reader, command: &Command, is_root: impl Fn() -> bo
         return Err(Error::LimitReached("keys of a lease"));
     }
     match command {
-        Command::LeaseRevoke { id } => Ok(reader.size_on_lease(*id).weight()),
+        Command::LeaseRevoke { id } | Command::LeaseExpire { id, .. } => Ok(reader.size_on_lease(*id).weight()),
         _ => Ok(in_ranges.weight()),
     }
 }
@@ -198,6 +198,8 @@ mod tests {
             }
             assert_eq!(keys, SIZE_MAX.div_euclid(1 + value.len() as i64 / 1024));
             assert!(admit(lease, true).is_ok());
+            let expire = Command::LeaseExpire { id: lease, stay: LeaseId::NONE };
+            assert!(super::admit(&handle.context().reader, &expire, || true).unwrap() >= LONG, "its end is long");
         }
         drop(handle);
         node.stop().await.unwrap();

@@ -16,7 +16,11 @@ pub(super) fn commands() -> impl Strategy<Value = Command> {
     prop_oneof![
         set.prop_map(Command::SetLatch),
         count_down.prop_map(Command::CountDown),
-        (bytes(), bytes()).prop_map(|(key, parties)| Command::DropLatch(DropLatch { key, parties })),
+        (bytes(), bytes(), any::<bool>()).prop_map(|(key, parties, is_continued)| Command::DropLatch(DropLatch {
+            key,
+            parties,
+            is_continued
+        })),
     ]
 }
 
@@ -55,7 +59,7 @@ fn a_latch_that_is_set_up_again_has_forgotten_its_parties() {
     let mut ledger = MemoryLedger::default();
     set(&mut ledger, 2);
     count_down(&mut ledger, Some("a"));
-    let drop = DropLatch { key: KEY.into(), parties: PARTIES.into() };
+    let drop = DropLatch { key: KEY.into(), parties: PARTIES.into(), is_continued: false };
     assert_eq!(run(&mut ledger, drop.clone()), LatchOutcome::Missing);
     assert!(names(&ledger, "/ns/").is_empty());
     set(&mut ledger, 2);
@@ -73,12 +77,28 @@ fn many_parties_are_deleted_in_steps_before_the_next_latch_begins() {
     set(&mut ledger, LATCH_COUNT_MAX);
     let party = |number: usize| (Bytes::from(format!("{PARTIES}{number}")), Bytes::new(), LeaseId::NONE);
     ledger.put_all((0..=2 * PARTIES_AT_ONCE).map(party));
-    let drop = DropLatch { key: KEY.into(), parties: PARTIES.into() };
+    let drop = DropLatch { key: KEY.into(), parties: PARTIES.into(), is_continued: false };
     assert_eq!(run(&mut ledger, drop), LatchOutcome::PartiesRemain);
     assert_eq!(set(&mut ledger, 2), LatchOutcome::PartiesRemain);
     assert_eq!(count_down(&mut ledger, None), LatchOutcome::Missing);
     assert_eq!(set(&mut ledger, 2), status(2, 2, true));
     assert!(names(&ledger, PARTIES).is_empty());
+}
+
+#[test]
+fn a_deletion_in_steps_leaves_a_latch_that_is_created_meanwhile() {
+    let mut ledger = MemoryLedger::default();
+    set(&mut ledger, LATCH_COUNT_MAX);
+    let party = |number: usize| (Bytes::from(format!("{PARTIES}{number}")), Bytes::new(), LeaseId::NONE);
+    ledger.put_all((0..=2 * PARTIES_AT_ONCE).map(party));
+    let drop = |is_continued| DropLatch { key: KEY.into(), parties: PARTIES.into(), is_continued };
+    assert_eq!(run(&mut ledger, drop(false)), LatchOutcome::PartiesRemain);
+    assert_eq!(run(&mut ledger, drop(true)), LatchOutcome::PartiesRemain);
+    assert_eq!(set(&mut ledger, 2), status(2, 2, true));
+    assert_eq!(count_down(&mut ledger, Some("a")), status(1, 2, true));
+    let before = ledger.clone();
+    assert_eq!(run(&mut ledger, drop(true)), LatchOutcome::Missing);
+    assert_eq!(ledger, before);
 }
 
 #[test]

@@ -5,9 +5,9 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, LazyLock, OnceLock};
 use std::time::Instant;
 
+use node::in_own_task;
 use tokio::sync::Semaphore;
 use tokio::task::{AbortHandle, yield_now};
-use tokio_util::task::AbortOnDropHandle;
 
 use crate::connection::request_memory::{MemoryShare, RequestMemory};
 
@@ -102,12 +102,12 @@ impl Activity {
         }
         let connection = Arc::clone(&self.0);
         // A separate task, because the stream of a client that does not read is not polled, and would keep the turn.
-        let turn = tokio::spawn(async move {
+        let turn = in_own_task(async move {
             let _turn = connection.token_turn.acquire().await;
             yield_now().await;
         });
-        // The task fails only when the runtime stops.
-        _ = AbortOnDropHandle::new(turn).await;
+        // On the heap, because each request has this future.
+        Box::pin(turn).await;
     }
 
     /// Records the task that serves the connection.

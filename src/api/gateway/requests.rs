@@ -9,12 +9,13 @@ use http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE};
 use http::{HeaderMap, HeaderName, HeaderValue};
 use http_body::Frame;
 use http_body_util::{BodyExt, LengthLimitError, StreamBody};
+use node::in_own_task;
 use prost_reflect::MessageDescriptor;
 use tokio::time::timeout;
 use tonic::Status;
 
 use crate::connection::request_memory::{ARRIVAL_DEADLINE, MemoryShare, RequestMemoryExceeded, whole_body};
-use crate::conversions::{convert, in_own_task};
+use crate::conversions::convert;
 use crate::error::too_many_requests;
 use crate::gateway::json;
 use crate::gateway::messages::{Objects, too_large};

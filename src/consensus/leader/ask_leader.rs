@@ -11,6 +11,7 @@ use tokio::time::{Instant, timeout};
 use crate::handle::Handle;
 use crate::leader::keepalives::{Keepalive, KeepaliveResult};
 use crate::leader::lease_authority::{LeaseAuthority, NotLeading};
+use crate::own_task::send_to_shared;
 use crate::peers::time_left;
 
 /// Interval at which leases are renewed again while the answer waits for committed entries to be applied.
@@ -57,7 +58,8 @@ impl Handle {
     /// [`NotLeading`]: the member does not lead, or did not answer in time. A retry is safe.
     pub async fn renew_lease(&self, leader: MemberId, id: LeaseId, deadline: Instant) -> KeepaliveResult {
         let (answer, answered) = oneshot::channel();
-        self.keepalives.send(Keepalive { leader, id, deadline, answer }).await.map_err(|_stopped| NotLeading)?;
+        let keepalive = Keepalive { leader, id, deadline, answer };
+        send_to_shared(&self.keepalives, keepalive).await.map_err(|_stopped| NotLeading)?;
         answered.await.unwrap_or(Err(NotLeading))
     }
 

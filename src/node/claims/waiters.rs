@@ -19,7 +19,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
-use consensus::beside_other_tasks;
+use consensus::{beside_other_tasks, send_to_shared};
 use model::{AppliedBatch, Event, EventKind, LeaseId, Revision};
 use recipes::{ClaimStatus, Place};
 use state::Reader;
@@ -103,14 +103,14 @@ impl WaitersHandle {
     /// Follows a claim.
     pub(crate) async fn watch(&self, claim: ClaimToWatch) -> Result<ClaimWatch, Error> {
         let (answer, answered) = oneshot::channel();
-        self.requests.send(Request::Claim { claim, answer }).await.map_err(|_| Unavailable::Stopped)?;
+        send_to_shared(&self.requests, Request::Claim { claim, answer }).await.map_err(|_| Unavailable::Stopped)?;
         answered.await.map_err(|_| Unavailable::Stopped)?
     }
 
     /// Opens a feed of a session. It begins at a revision before the answer.
     pub(crate) async fn follow_session(&self, lease: LeaseId) -> Result<SessionFeed, Error> {
         let (answer, answered) = oneshot::channel();
-        self.requests.send(Request::Session { lease, answer }).await.map_err(|_| Unavailable::Stopped)?;
+        send_to_shared(&self.requests, Request::Session { lease, answer }).await.map_err(|_| Unavailable::Stopped)?;
         Ok(answered.await.map_err(|_| Unavailable::Stopped)?)
     }
 }

@@ -10,3 +10,4 @@ pub(crate) mod queues;
 pub(crate) mod shared_follower;
 pub(crate) mod synchronisers;
 pub(crate) mod timer_clock;
+pub(crate) mod turns;

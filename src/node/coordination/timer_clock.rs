@@ -4,9 +4,10 @@
 //! schedule the proposal includes the next due time. Times of day are those of the leader's wall clock. The bake time of a rollout's step uses
 //! its monotonic clock, from when it saw the timer. A new leader counts from zero, so a step can take longer, but never less.
 //!
-//! A new leader reads all timers, and then follows their changes.
+//! A new leader reads all timers, and then follows their changes. Namespaces take turns with their due timers.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::iter::from_fn;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -22,6 +23,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::context::Context;
 use crate::coordination::cron::{self, Cron};
+use crate::coordination::turns::Turns;
 use crate::error::Error;
 use crate::inbox::{Fact, FactReceiver};
 
@@ -104,14 +106,15 @@ impl TimerClock {
     /// Proposes the end of waits that are over. Returns the time of the next check.
     async fn end_due(&self, term: Term, timers: &mut Timers) -> Option<Instant> {
         let (now, now_ms) = (Instant::now(), self.context.proposer.wall_clock_ms());
+        let due = beside_other_tasks(|| timers.take_due(now, now_ms));
         // Before the first proposal: a stream of proposals does not yield as long as they fail at once.
-        let commands = map_yielding(timers.take_due(now, now_ms), |due| (due.timer_key(), self.command(due))).await;
+        let commands = map_yielding(due, |due| (due.timer_key(), self.command(due))).await;
         let (long, short): (Vec<_>, Vec<_>) =
             commands.into_iter().partition(|(_, ending)| ending.as_ref().is_ok_and(|ending| ending.is_long));
         let end = |(key, ending): (Bytes, Result<Ending, Stuck>)| async move { (key, self.end(term, ending).await) };
         let mut ended: Vec<_> = stream::iter(short).map(end).buffer_unordered(PROPOSALS_MAX).collect().await;
         // Those that get no turn are due again later.
-        ended.extend(one_by_one(in_turns(long).into_iter().map(end).collect()).await);
+        ended.extend(one_by_one(long.into_iter().map(end).collect()).await);
         let (mut failed, mut last) = (0, None);
         for (key, result) in ended {
             match result {
@@ -173,16 +176,6 @@ impl TimerClock {
         let command = Command::Tick(Tick { key, due_ms, next_ms, value: cron::text_of(due_ms).into() });
         Ok(Ending { command, is_long })
     }
-}
-
-/// Orders items with the keys of timers so that their namespaces take turns. Otherwise one namespace could use up each [`LONG_TURN`].
-fn in_turns<T>(mut items: Vec<(Bytes, T)>) -> Vec<(Bytes, T)> {
-    let mut turns = BTreeMap::<Option<Vec<u8>>, usize>::new();
-    items.sort_by_cached_key(|(key, _)| {
-        let namespace = key.strip_prefix(TIMERS).and_then(namespace_of).map(|(namespace, _)| namespace.to_vec());
-        *turns.entry(namespace).and_modify(|turn| *turn += 1).or_default()
-    });
-    items
 }
 
 /// Runs proposals one after the other for a [`LONG_TURN`], and drops the rest. Other writes get about half of the time.
@@ -268,6 +261,8 @@ struct Timers {
     by_key: BTreeMap<Bytes, (End, Due, Duration)>,
     by_wall_clock: BTreeSet<(u64, Bytes)>,
     by_instant: BTreeSet<(Instant, Bytes)>,
+    /// Due timers by namespace. They have left the two sets above.
+    waiting: Turns<(End, Bytes)>,
 }
 
 impl Timers {
@@ -319,6 +314,7 @@ impl Timers {
             End::AtMs(at_ms) => self.by_wall_clock.remove(&(at_ms, key.clone())),
             End::At(at) => self.by_instant.remove(&(at, key.clone())),
         };
+        self.waiting.remove(namespace(key), &(end, key.clone()));
         Some((due, pause))
     }
 
@@ -331,12 +327,15 @@ impl Timers {
         }
     }
 
-    /// Takes some of the timers that are due at `now`, which is `now_ms` by the wall clock. Without a change they are due again after
-    /// [`RETRY_AFTER`], or later if they were refused.
+    /// Takes some of the timers that are due at `now`, which is `now_ms` by the wall clock. Their namespaces take turns. Without a change they
+    /// are due again after [`RETRY_AFTER`], or later if they were refused.
     fn take_due(&mut self, now: Instant, now_ms: u64) -> Vec<Due> {
-        let by_wall_clock = self.by_wall_clock.iter().take_while(|(at_ms, _)| *at_ms <= now_ms).map(|(_, key)| key);
-        let by_instant = self.by_instant.iter().take_while(|(at, _)| *at <= now).map(|(_, key)| key);
-        let keys: Vec<Bytes> = by_wall_clock.chain(by_instant).take(DUE_MAX).cloned().collect();
+        let by_wall_clock = take_until(&mut self.by_wall_clock, now_ms).map(|(at_ms, key)| (End::AtMs(at_ms), key));
+        let by_instant = take_until(&mut self.by_instant, now).map(|(at, key)| (End::At(at), key));
+        for (end, key) in by_wall_clock.chain(by_instant) {
+            self.waiting.insert(namespace(&key), (end, key.clone()));
+        }
+        let keys: Vec<Bytes> = from_fn(|| self.waiting.pop()).take(DUE_MAX).map(|(_, (_, key))| key).collect();
         let take = |key| {
             let (due, pause) = self.remove(&key)?;
             self.insert(key, End::At(now + pause), due.clone(), pause);
@@ -346,11 +345,24 @@ impl Timers {
     }
 
     fn next_check(&self, now: Instant, now_ms: u64) -> Option<Instant> {
+        if !self.waiting.is_empty() {
+            return Some(now);
+        }
         let left = |at_ms: u64| Duration::from_millis(at_ms.saturating_sub(now_ms)).min(LOOK_AGAIN_AFTER);
         let by_wall_clock = self.by_wall_clock.first().map(|(at_ms, _)| now + left(*at_ms));
         let by_instant = self.by_instant.first().map(|(at, _)| *at);
         by_wall_clock.into_iter().chain(by_instant).min()
     }
+}
+
+/// Removes and returns the timers that end at `now` or before.
+fn take_until<T: Ord>(ends: &mut BTreeSet<(T, Bytes)>, now: T) -> impl Iterator<Item = (T, Bytes)> {
+    from_fn(move || if ends.first()?.0 <= now { ends.pop_first() } else { None })
+}
+
+/// The namespace in the key of a timer; empty if the key has none.
+fn namespace(key: &[u8]) -> &[u8] {
+    key.strip_prefix(TIMERS).and_then(namespace_of).map(|(namespace, _)| namespace).unwrap_or_default()
 }
 
 #[cfg(test)]
@@ -457,11 +469,19 @@ mod tests {
     }
 
     #[test]
-    fn namespaces_take_turns_with_their_long_commands() {
-        let item = |name: &'static str| (timer(name, 5, "").key, name);
-        let ordered = in_turns(["/a/1", "/a/2", "/a/3", "/b/1", "/b/2"].map(item).to_vec());
-        let names: Vec<_> = ordered.into_iter().map(|(_, name)| name).collect();
-        assert_eq!(names, ["/a/1", "/b/1", "/a/2", "/b/2", "/a/3"]);
+    fn namespaces_take_turns_with_all_their_due_timers() {
+        let (mut timers, now) = (Timers::default(), Instant::now());
+        let due_at = |name: &str, at_ms: u64| timer(name, 5, &format!(r#"{{"until_ms":{at_ms},"queue":"q"}}"#));
+        for number in 0..3 * DUE_MAX {
+            timers.set(&due_at(&format!("/a/schedules/{number:04}"), 7), now);
+        }
+        assert_eq!(timers.take_due(now, 7).len(), DUE_MAX);
+        timers.set(&due_at("/b/schedules/late", 9), now);
+        timers.set(&due_at("/b/schedules/soon", 8), now);
+        // It waits for its turn, and gets a later time.
+        timers.set(&due_at("/a/schedules/0500", 99), now);
+        let (taken, _) = look(&mut timers, now, 9);
+        assert_eq!(taken[..4], ["/b/schedules/soon", "/a/schedules/0501", "/b/schedules/late", "/a/schedules/0502"]);
     }
 
     #[test]

@@ -13,7 +13,7 @@ fn id(raw: i64) -> LeaseId {
 /// A leader with one lease that was checkpointed, 30 s after `start`.
 fn checkpointed(start: Instant) -> (LeaseTable, Instant) {
     let mut table = LeaseTable::default();
-    table.promote(start, Duration::ZERO);
+    table.promote(start, Duration::ZERO, |_| String::new());
     table.grant(id(1), TTL, start);
     let now = start + Duration::from_secs(30);
     table.checkpoint(id(1), 30, now);
@@ -96,7 +96,7 @@ fn an_entry_of_which_nothing_is_told_holds_nothing_up() {
 fn cost(apart: Duration) -> (usize, usize) {
     let start = Instant::now();
     let (mut table, mut checkpoints) = (LeaseTable::default(), Checkpoints::default());
-    table.promote(start, Duration::ZERO);
+    table.promote(start, Duration::ZERO, |_| String::new());
     let mut granted = 0;
     let mut entries: Vec<usize> = Vec::new();
     for now in (0..1_500).map(|step| start + Duration::from_millis(100) * step) {

@@ -94,7 +94,8 @@ impl Drop for DisconnectGrace {
         let (handle, identity, lease, seconds) = (self.handle.clone(), self.identity.clone(), self.lease, self.seconds);
         tokio::spawn(async move {
             // If this fails the session ends with its TTL.
-            if let Err(error) = handle.sessions().end_in(&identity, lease, seconds).await {
+            let end = || Box::pin(handle.sessions().end_in(&identity, lease, seconds));
+            if let Some(Err(error)) = handle.inner().give_ups.in_turn(identity.user.clone(), end).await {
                 tracing::debug!(%error, lease = lease.get(), "could not shorten a session whose stream closed");
             }
         });

@@ -60,7 +60,7 @@ impl Members {
         for table in &mut self.tables {
             table.leader_changed(now);
         }
-        self.tables[leader].promote(now, GRACE);
+        self.tables[leader].promote(now, GRACE, |_| String::new());
         self.leader = Some(leader);
     }
 

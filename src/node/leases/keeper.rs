@@ -17,10 +17,10 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use consensus::{Leadership, LeaseAuthority, LeaseLife, NotLeading};
+use consensus::{Leadership, LeaseAuthority, LeaseLife, NotLeading, send_to_shared};
 use futures::future::BoxFuture;
 use model::{AppliedBatch, Command, LeaseChange, LeaseId, LogIndex, Rejection, Term};
-use state::DataSize;
+use state::{DataSize, Reader};
 use tokio::sync::{mpsc, oneshot, watch as latest};
 use tokio::time::{Instant, sleep_until};
 
@@ -81,7 +81,7 @@ impl KeeperHandle {
         request: impl FnOnce(oneshot::Sender<Result<T, Unavailable>>) -> Request,
     ) -> Result<T, Unavailable> {
         let (answer, answered) = oneshot::channel();
-        self.requests.send(request(answer)).await.map_err(|_| Unavailable::Stopped)?;
+        send_to_shared(&self.requests, request(answer)).await.map_err(|_| Unavailable::Stopped)?;
         answered.await.unwrap_or(Err(Unavailable::Stopped))
     }
 }
@@ -155,7 +155,7 @@ impl Keeper {
     async fn run(mut self) {
         self.follow_leadership();
         loop {
-            let wake = self.next_revocation().into_iter().chain(self.checkpoints.next(&self.table)).min();
+            let wake = self.table.next_deadline().into_iter().chain(self.checkpoints.next(&self.table)).min();
             tokio::select! {
                 biased;
                 fact = self.facts.recv() => match fact {
@@ -176,11 +176,6 @@ impl Keeper {
             self.revoke_due();
             self.checkpoint_due();
         }
-    }
-
-    /// End of the next lease to be revoked; `None` while the maximum number of revocations is in progress.
-    fn next_revocation(&self) -> Option<Instant> {
-        if self.revocations.has_room() { self.table.next_deadline() } else { None }
     }
 
     fn take_in(&mut self, fact: Fact) {
@@ -256,10 +251,10 @@ impl Keeper {
             // These facts are older than the change of leadership.
             self.catch_up();
             if std::mem::replace(&mut self.led, term) == term {
-                self.table.resume(Instant::now(), self.grace);
+                self.table.resume(Instant::now(), self.grace, owners(&self.context.reader));
             } else {
                 self.context.metrics.leads_since_ms.store(self.context.proposer.wall_clock_ms(), Ordering::Relaxed);
-                self.table.promote(Instant::now(), self.grace);
+                self.table.promote(Instant::now(), self.grace, owners(&self.context.reader));
             }
         }
     }
@@ -331,16 +326,17 @@ impl Keeper {
 
     fn revoke_due(&mut self) {
         let Some(term) = *self.leading.borrow() else { return };
+        self.table.queue_due(Instant::now(), owners(&self.context.reader));
         while self.revocations.has_room() {
-            let Some(id) = self.table.take_due(Instant::now()) else { return };
+            let Some((owner, id)) = self.table.next_expired() else { return };
             let proposer = Arc::clone(&self.context.proposer);
             let expire = Command::LeaseExpire { id, stay: proposer.ids().lease() };
             let revoke = async move { proposer.propose_as_leader(term, expire).await.map(drop) };
             let weight = self.context.reader.size_on_lease(id).weight();
             if weight >= LONG {
-                self.revocations.add_long(id, revoke, wait_for_flush(self.context.reader.clone()));
+                self.revocations.add_long(&owner, id, revoke, wait_for_flush(self.context.reader.clone()));
             } else if weight > DataSize::SMALL_LEASE_WEIGHT_MAX {
-                self.revocations.add_medium(id, weight, revoke);
+                self.revocations.add_medium(&owner, id, weight, revoke);
             } else {
                 self.revocations.add_short(id, revoke);
             }
@@ -367,6 +363,11 @@ impl Keeper {
             Box::pin(async move { proposer.propose_as_leader(term, command).await.map(|(index, _)| index) })
         });
     }
+}
+
+/// Returns a function that finds the owner of a lease.
+fn owners(reader: &Reader) -> impl Fn(LeaseId) -> String {
+    move |id| reader.lease(id).map(|lease| lease.owner).unwrap_or_default()
 }
 
 #[cfg(test)]

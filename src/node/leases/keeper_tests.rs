@@ -1,10 +1,12 @@
-//! Leases of a member whose wall clock is wrong.
+//! The end of leases on a whole member.
 
+use std::future::pending;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use model::{Identity, LeaseId};
+use tokio::task::{JoinSet, yield_now};
 use tokio::time::{Instant, sleep};
 
 use crate::testing;
@@ -32,6 +34,33 @@ async fn k33_a_clock_that_jumps_by_days_ends_no_lease_and_keeps_none() {
         let lived = granted.elapsed();
         assert!(lived >= Duration::from_secs(ttl.unsigned_abs()), "the lease ended after {lived:?}");
         assert!(handle.leases().info(long).is_some(), "the lease ended with day {day}");
+    }
+    drop(handle);
+    node.stop().await.unwrap();
+}
+
+#[tokio::test]
+async fn the_session_of_a_closed_stream_ends_in_a_turn_of_its_user() {
+    let directory = tempfile::tempdir().unwrap();
+    let node = testing::start(directory.path().join("a")).await;
+    let handle = node.handle();
+    let grant = async || handle.leases().grant(Identity::default(), LeaseId::NONE, 3600).await.unwrap().1;
+    let mut busy = JoinSet::new();
+    for _ in 0..1000 {
+        let handle = handle.clone();
+        busy.spawn(async move { handle.inner().give_ups.in_turn(String::new(), pending::<()>).await });
+    }
+    let lease = grant().await;
+    drop(handle.sessions().disconnect_grace(Identity::default(), lease, 0));
+    yield_now().await;
+    // Without a turn, the end of the session would be applied before this grant.
+    grant().await;
+    assert!(handle.leases().info(lease).is_some());
+    busy.shutdown().await;
+    let deadline = Instant::now() + Duration::from_secs(60);
+    while handle.leases().info(lease).is_some() {
+        assert!(Instant::now() < deadline, "the session shall end");
+        grant().await;
     }
     drop(handle);
     node.stop().await.unwrap();

@@ -4,11 +4,14 @@
 //! in a line of their own, and delay no short one: the lock of another client may depend on it.
 //!
 //! Many *medium* revocations in a row would delay writes as much. They have a third line, in which several run together, also with pauses.
+//!
+//! An owner enters each of these two lines with only as many leases as can run together. So the owners take turns.
 
 use std::future::ready;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream::{FuturesUnordered, select};
@@ -17,6 +20,7 @@ use tokio::sync::{AcquireError, OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::error::Error;
+use crate::keyed_semaphore::KeyedSemaphore;
 
 /// Maximum number of concurrent short revocations (etcd's figure). More would delay the requests of clients after an election.
 const SHORT_MAX: usize = 16;
@@ -35,17 +39,26 @@ pub(crate) struct Revocations {
     short: FuturesUnordered<BoxFuture<'static, Revoked>>,
     /// The medium and the long ones.
     paced: FuturesUnordered<BoxFuture<'static, Revoked>>,
-    medium_turn: Arc<Semaphore>,
-    long_turn: Arc<Semaphore>,
+    medium: Line,
+    long: Line,
 }
+
+/// The permits of a line: those of each owner, and those of all owners together.
+struct Line {
+    owners: KeyedSemaphore,
+    all: Arc<Semaphore>,
+}
+
+/// The permits of one revocation, from both semaphores of its line.
+type Turn = Result<[OwnedSemaphorePermit; 2], AcquireError>;
 
 impl Revocations {
     pub(crate) fn new() -> Self {
         Self {
             short: FuturesUnordered::new(),
             paced: FuturesUnordered::new(),
-            medium_turn: Arc::new(Semaphore::new(MEDIUM_WEIGHT_MAX as usize)),
-            long_turn: Arc::new(Semaphore::new(1)),
+            medium: Line::new(MEDIUM_WEIGHT_MAX as usize),
+            long: Line::new(1),
         }
     }
 
@@ -61,30 +74,32 @@ impl Revocations {
     /// Adds the revocation of a lease of this [weight](state::DataSize::weight).
     pub(crate) fn add_medium(
         &mut self,
+        owner: &Bytes,
         id: LeaseId,
         weight: i64,
         revoke: impl Future<Output = Result<(), Error>> + Send + 'static,
     ) {
         let weight = u32::try_from(weight).unwrap_or(u32::MAX).min(MEDIUM_WEIGHT_MAX);
-        let turn = Arc::clone(&self.medium_turn).acquire_many_owned(weight);
+        let turn = self.medium.turn(owner, weight);
         self.add_paced(id, turn, revoke, ready(()));
     }
 
     /// Adds a long revocation. The next one waits for `flushed`: if it filled a memtable during a flush, all writes would wait for the disk.
     pub(crate) fn add_long(
         &mut self,
+        owner: &Bytes,
         id: LeaseId,
         revoke: impl Future<Output = Result<(), Error>> + Send + 'static,
         flushed: impl Future<Output = ()> + Send + 'static,
     ) {
-        let turn = Arc::clone(&self.long_turn).acquire_owned();
+        let turn = self.long.turn(owner, 1);
         self.add_paced(id, turn, revoke, flushed);
     }
 
     fn add_paced(
         &mut self,
         id: LeaseId,
-        turn: impl Future<Output = Result<OwnedSemaphorePermit, AcquireError>> + Send + 'static,
+        turn: impl Future<Output = Turn> + Send + 'static,
         revoke: impl Future<Output = Result<(), Error>> + Send + 'static,
         flushed: impl Future<Output = ()> + Send + 'static,
     ) {
@@ -106,6 +121,18 @@ impl Revocations {
     }
 }
 
+impl Line {
+    fn new(permits: usize) -> Self {
+        Self { owners: KeyedSemaphore::new(permits), all: Arc::new(Semaphore::new(permits)) }
+    }
+
+    /// Waits for the permits of an owner, and then for those of the line.
+    fn turn(&self, owner: &Bytes, permits: u32) -> impl Future<Output = Turn> + use<> {
+        let (own, all) = (self.owners.of(owner), Arc::clone(&self.all));
+        async move { Ok([own.acquire_many_owned(permits).await?, all.acquire_many_owned(permits).await?]) }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use std::future::pending;
@@ -118,7 +145,7 @@ mod tests {
     async fn short_revocations_pass_long_ones() {
         let mut revocations = Revocations::new();
         for id in 1..=100 {
-            revocations.add_long(LeaseId::new(id), pending(), ready(()));
+            revocations.add_long(&Bytes::new(), LeaseId::new(id), pending(), ready(()));
         }
         assert!(revocations.has_room());
         let short = LeaseId::new(101);
@@ -130,11 +157,11 @@ mod tests {
     async fn medium_revocations_run_together_up_to_a_weight_and_pass_long_ones() {
         let mut revocations = Revocations::new();
         let half = i64::from(MEDIUM_WEIGHT_MAX / 2);
-        revocations.add_long(LeaseId::new(1), pending(), ready(()));
-        revocations.add_medium(LeaseId::new(2), half, pending());
-        revocations.add_medium(LeaseId::new(3), half, ready(Ok(())));
+        revocations.add_long(&Bytes::new(), LeaseId::new(1), pending(), ready(()));
+        revocations.add_medium(&Bytes::new(), LeaseId::new(2), half, pending());
+        revocations.add_medium(&Bytes::new(), LeaseId::new(3), half, ready(Ok(())));
         assert_eq!(revocations.ended().await, Some((LeaseId::new(3), Ok(()))));
-        revocations.add_medium(LeaseId::new(4), half + 1, ready(Ok(())));
+        revocations.add_medium(&Bytes::new(), LeaseId::new(4), half + 1, ready(Ok(())));
         assert!(timeout(STORE_WAIT_MAX, revocations.ended()).await.is_err(), "it waits for its turn");
         assert!(revocations.has_room());
     }
@@ -143,10 +170,32 @@ mod tests {
     async fn a_long_revocation_waits_for_the_flush_of_the_last_one_but_not_forever() {
         let (mut revocations, begun) = (Revocations::new(), Instant::now());
         let (first, second) = (LeaseId::new(1), LeaseId::new(2));
-        revocations.add_long(first, ready(Ok(())), pending());
-        revocations.add_long(second, ready(Ok(())), ready(()));
+        revocations.add_long(&Bytes::new(), first, ready(Ok(())), pending());
+        revocations.add_long(&Bytes::new(), second, ready(Ok(())), ready(()));
         assert_eq!(revocations.ended().await, Some((first, Ok(()))));
         assert!(begun.elapsed() >= STORE_WAIT_MAX);
         assert_eq!(revocations.ended().await, Some((second, Ok(()))));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn owners_take_turns_with_their_medium_and_long_revocations() {
+        for is_long in [false, true] {
+            let mut revocations = Revocations::new();
+            for id in 1..=10 {
+                let (owner, id) = (Bytes::from(if id < 10 { "busy" } else { "other" }), LeaseId::new(id));
+                let revoke = async {
+                    sleep(Duration::from_millis(10)).await;
+                    Ok(())
+                };
+                if is_long {
+                    revocations.add_long(&owner, id, revoke, ready(()));
+                } else {
+                    revocations.add_medium(&owner, id, MEDIUM_WEIGHT_MAX.into(), revoke);
+                }
+            }
+            for id in [1, 10, 2] {
+                assert_eq!(revocations.ended().await, Some((LeaseId::new(id), Ok(()))));
+            }
+        }
     }
 }

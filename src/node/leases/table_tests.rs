@@ -14,7 +14,7 @@ fn after(start: Instant, seconds: u64) -> Instant {
 
 fn leading(now: Instant) -> LeaseTable {
     let mut table = LeaseTable::default();
-    table.promote(now, GRACE);
+    table.promote(now, GRACE, |_| String::new());
     table
 }
 
@@ -76,23 +76,23 @@ fn k32_a_new_leader_lets_leases_live_longer_but_not_for_ever() {
     let mut table = LeaseTable::default();
     table.grant(id(1), 600, start);
     assert_eq!((table.next_deadline(), table.next_checkpoint()), (None, None), "no clock runs on a follower");
-    table.promote(start, GRACE);
+    table.promote(start, GRACE, |_| String::new());
     assert_eq!(table.next_deadline(), Some(start + Duration::from_secs(600) + GRACE));
     // Applied while another member leads: from then on, the clock of every member counts.
     table.demote(start);
     table.checkpoint(id(1), 200, after(start, 400));
     assert_eq!(table.next_deadline(), None);
-    table.promote(after(start, 500), GRACE);
+    table.promote(after(start, 500), GRACE, |_| String::new());
     assert_eq!(table.next_deadline(), Some(after(start, 600) + GRACE), "the noted remaining life counts");
-    table.promote(after(start, 600), GRACE);
+    table.promote(after(start, 600), GRACE, |_| String::new());
     assert_eq!(table.next_deadline(), Some(after(start, 600) + GRACE), "and has one grace, whoever leads");
     assert_eq!(table.renew(id(1), after(start, 600)), Renewal::Checkpointed { ttl: 600 });
     table.checkpoint(id(1), 0, after(start, 601));
     assert_eq!(table.renew(id(1), after(start, 602)), Renewal::Renewed { ttl: 600 });
-    table.promote(after(start, 700), GRACE);
+    table.promote(after(start, 700), GRACE, |_| String::new());
     assert_eq!(table.next_deadline(), Some(after(start, 1300) + GRACE), "the checkpoint is void");
     table.checkpoint(id(1), 200, after(start, 700));
-    table.promote(after(start, 1000), GRACE);
+    table.promote(after(start, 1000), GRACE, |_| String::new());
     assert_eq!(table.take_due(after(start, 1000)), Some(id(1)), "it expired while there was no leader");
 }
 
@@ -109,14 +109,14 @@ fn k32_a_leader_that_is_unsure_again_and_again_keeps_no_lease_alive() {
         table.demote(now);
         table.grant(id(3), 10, now);
         now += Duration::from_secs(5);
-        table.resume(now, GRACE);
+        table.resume(now, GRACE, |_| String::new());
         table.renew(id(2), now);
     }
     assert_eq!(table.next_deadline(), Some(after(now, 1)), "nine of ten seconds have passed while it led");
     assert_eq!(table.take_due(after(now, 1)), Some(id(1)));
     assert_eq!(table.take_due(after(now, 9)), None, "what was renewed, or granted meanwhile, has its full life");
     table.demote(after(now, 9));
-    table.resume(after(now, 9), GRACE);
+    table.resume(after(now, 9), GRACE, |_| String::new());
     assert_eq!(table.take_due(after(now, 9)), Some(id(1)), "its revocation may not have come into the log");
 }
 
@@ -128,7 +128,7 @@ fn k05_a_lease_whose_revocation_may_be_in_the_log_is_renewed_no_more() {
     assert_eq!(table.take_due(after(start, 10)), Some(id(1)));
     table.retry_at(id(1), after(start, 13));
     table.demote(after(start, 11));
-    table.resume(after(start, 12), GRACE);
+    table.resume(after(start, 12), GRACE, |_| String::new());
     assert_eq!(table.renew(id(1), after(start, 12)), Renewal::Ending);
     assert_eq!(table.take_due(after(start, 12)), Some(id(1)));
 }
@@ -140,7 +140,7 @@ fn a_checkpoint_that_a_leader_sent_before_it_was_unsure_shortens_nothing_that_is
     table.grant(id(1), 80, start);
     assert_eq!(table.take_checkpoints(after(start, 30), 10), [(id(1), 51)]);
     table.demote(after(start, 31));
-    table.resume(after(start, 32), GRACE);
+    table.resume(after(start, 32), GRACE, |_| String::new());
     assert_eq!(table.renew(id(1), after(start, 33)), Renewal::Checkpointed { ttl: 80 }, "it may still be applied");
     table.checkpoint(id(1), 51, after(start, 34));
     table.shorten(id(1), 51, after(start, 34));
@@ -231,12 +231,60 @@ fn many_leases_do_not_all_end_at_once_after_an_election() {
     for raw in 1..=3000 {
         table.grant(id(raw), 2, start);
     }
-    table.promote(start, GRACE);
+    table.promote(start, GRACE, |_| String::new());
     let due_at = |table: &mut LeaseTable, now| std::iter::from_fn(|| table.take_due(now)).count();
     assert_eq!(due_at(&mut table, after(start, 2)), 0);
     let first = due_at(&mut table, after(start, 3));
     assert!((2200..=2300).contains(&first), "about 750 for each second that passed, not {first}");
     assert_eq!(first + due_at(&mut table, after(start, 4)), 3000);
+}
+
+/// Leases with positive ids have one owner, and all others have another.
+fn owner_of(id: LeaseId) -> String {
+    if id.get() > 0 { "busy" } else { "other" }.to_owned()
+}
+
+#[test]
+fn the_leases_of_one_owner_do_not_prolong_those_of_another_after_an_election() {
+    let start = Instant::now();
+    let mut table = LeaseTable::default();
+    for raw in 1..=9000 {
+        table.grant(id(raw), 2, start);
+    }
+    table.grant(id(-1), 3, start);
+    table.promote(start, GRACE, owner_of);
+    assert_eq!(table.life(id(-1), start).unwrap().remaining, 4);
+    assert_eq!(table.life(id(9000), start).unwrap().remaining, 11);
+}
+
+#[test]
+fn owners_take_turns_with_their_expired_leases() {
+    let start = Instant::now();
+    let mut table = leading(start);
+    for raw in 1..=1000 {
+        table.grant(id(raw), 2, start);
+    }
+    table.grant(id(-1), 3, start);
+    while table.next_deadline().is_some() {
+        table.queue_due(after(start, 3), owner_of);
+    }
+    let taken = [(); 3].map(|()| table.next_expired().unwrap().1);
+    assert_eq!(taken, [id(1), id(-1), id(2)]);
+    table.demote(after(start, 3));
+    assert_eq!(table.next_expired(), None);
+    table.resume(after(start, 4), GRACE, owner_of);
+    assert_eq!(table.renew(id(-1), after(start, 4)), Renewal::Ending);
+}
+
+#[test]
+fn a_new_lease_with_the_id_of_a_queued_one_does_not_expire() {
+    let start = Instant::now();
+    let mut table = leading(start);
+    table.grant(id(1), 2, start);
+    table.queue_due(after(start, 2), owner_of);
+    table.remove(id(1));
+    table.grant(id(1), 2, after(start, 2));
+    assert_eq!(table.next_expired(), None);
 }
 
 #[test]
@@ -267,7 +315,7 @@ fn an_absurd_ttl_is_held() {
 fn a_lease_that_somebody_shortens_ends_sooner_unless_it_is_renewed() {
     let start = Instant::now();
     let mut table = LeaseTable::default();
-    table.promote(start, Duration::ZERO);
+    table.promote(start, Duration::ZERO, |_| String::new());
     table.grant(id(1), 60, start);
     table.checkpoint(id(1), 2, after(start, 10));
     table.shorten(id(1), 2, after(start, 10));

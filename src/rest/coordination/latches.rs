@@ -81,16 +81,18 @@ fn key(latch: &Resource) -> Bytes {
     latch.etcd_name().into()
 }
 
-/// Repeats a command until it has deleted all parties of an earlier latch.
-async fn run_to_end<R>(rest: &Rest, identity: Identity, recipe: R) -> Result<(Revision, LatchOutcome), Problem>
+/// Runs `first`, and then repeats `further` until all parties of an earlier latch are deleted.
+async fn run_to_end<R>(rest: &Rest, caller: Identity, first: R, further: R) -> Result<(Revision, LatchOutcome), Problem>
 where
     R: Recipe<Outcome = LatchOutcome> + Clone,
 {
+    let mut recipe = first;
     loop {
-        let answer = rest.handle.run(identity.clone(), recipe.clone()).await.map_err(Problem::of_write)?;
+        let answer = rest.handle.run(caller.clone(), recipe).await.map_err(Problem::of_write)?;
         if answer.1 != LatchOutcome::PartiesRemain {
             return Ok(answer);
         }
+        recipe = further.clone();
     }
 }
 
@@ -122,7 +124,7 @@ pub(crate) async fn set(
     let parties = latch.meta();
     rest.check_lines(&caller, once(&parties))?;
     let recipe = SetLatch { key: key(&latch), parties, count };
-    match run_to_end(&rest, caller.0, recipe).await? {
+    match run_to_end(&rest, caller.0, recipe.clone(), recipe).await? {
         (revision, LatchOutcome::Counted { remaining, count, is_changed }) => {
             let status = if is_changed { StatusCode::CREATED } else { StatusCode::OK };
             Ok(reply(status, revision, [], &Latch::of(&latch, remaining, count, revision)))
@@ -209,7 +211,8 @@ pub(crate) async fn show(
 pub(crate) async fn drop_latch(Guarded(rest): Guarded, Call(caller, latch): Call) -> Result<Response, Problem> {
     let parties = latch.meta();
     rest.check_lines(&caller, once(&parties))?;
-    let recipe = DropLatch { key: key(&latch), parties };
-    run_to_end(&rest, caller.0, recipe).await?;
+    let first = DropLatch { key: key(&latch), parties, is_continued: false };
+    let further = DropLatch { is_continued: true, ..first.clone() };
+    run_to_end(&rest, caller.0, first, further).await?;
     Ok(StatusCode::NO_CONTENT.into_response())
 }

@@ -7,6 +7,9 @@
 //!
 //! Streams have no buffer: a frame is made when the connection can take it. So a slow client delays only itself, and
 //! occupies the memory of one frame.
+//!
+//! The connection polls a source until the frame is complete, even if the client does not read. So [`Source::next`] may wait for permits that
+//! other clients need. A future that the source keeps between two frames must do so [in a separate task](node::in_own_task).
 
 use std::hash::{BuildHasher, RandomState};
 use std::time::Duration;

@@ -86,7 +86,7 @@ fn a_timer_creates_no_very_long_key() {
 }
 
 fn drop_latch() -> Command {
-    recipe(DropLatch { key: bytes("/pay/latches/l"), parties: bytes("/pay/parties/l/") })
+    recipe(DropLatch { key: bytes("/pay/latches/l"), parties: bytes("/pay/parties/l/"), is_continued: false })
 }
 
 #[test]

@@ -1,0 +1,65 @@
+//! Waits for a permit, or for room in an inbox, that other clients also need.
+//!
+//! A future can be left unpolled: a gRPC stream sends its earlier answers while the next one waits, and its client may never read them. Such a
+//! future would get the permit and keep it. So a separate task waits in its place.
+
+use std::future::pending;
+use std::panic::resume_unwind;
+
+use tokio::sync::mpsc;
+use tokio::sync::mpsc::error::SendError;
+use tokio::task::{JoinError, JoinSet};
+
+/// Sends a message to an inbox that clients share. Waits [in a separate task](in_own_task) if the inbox is full.
+///
+/// # Errors
+///
+/// The inbox is closed.
+pub async fn send_to_shared<T: Send + 'static>(inbox: &mpsc::Sender<T>, message: T) -> Result<(), SendError<T>> {
+    let Err(refused) = inbox.try_send(message) else { return Ok(()) };
+    let (inbox, message) = (inbox.clone(), refused.into_inner());
+    // On the heap, because each request has this future.
+    Box::pin(in_own_task(async move { inbox.send(message).await })).await
+}
+
+/// Runs work that waits for a permit in a task of its own. Dropping the future ends the task. The output must not hold the permit.
+///
+/// # Panics
+///
+/// If `work` panics.
+pub async fn in_own_task<T: Send + 'static>(work: impl Future<Output = T> + Send + 'static) -> T {
+    let mut task = JoinSet::new();
+    task.spawn(work);
+    output_of(task.join_next().await.expect("the set has a task")).await
+}
+
+/// Returns the output of a task, or continues its panic. Never returns if the runtime has cancelled the task, because the runtime stops then.
+pub async fn output_of<T>(ended: Result<T, JoinError>) -> T {
+    match ended.map_err(JoinError::try_into_panic) {
+        Ok(output) => output,
+        Err(Ok(panic)) => resume_unwind(panic),
+        Err(Err(_cancelled)) => pending().await,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use futures::FutureExt;
+    use tokio::time::timeout;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_sender_that_nobody_polls_keeps_no_room_in_an_inbox() {
+        let (inbox, mut messages) = mpsc::channel(1);
+        send_to_shared(&inbox, 1).now_or_never().expect("the inbox has room").unwrap();
+        let mut unpolled = Box::pin(send_to_shared(&inbox, 2));
+        assert!((&mut unpolled).now_or_never().is_none());
+        assert_eq!(messages.recv().await, Some(1));
+        assert_eq!(timeout(Duration::from_secs(60), messages.recv()).await.unwrap(), Some(2));
+        assert_eq!(inbox.capacity(), 1);
+        unpolled.await.unwrap();
+    }
+}
