@@ -132,7 +132,7 @@ wire! { Command:
     LEASE_CHECKPOINT checkpoints => LeaseCheckpoint(checkpoints),
     RECIPE payload => Recipe(payload),
     10 change => Auth(change),
-    LEASE_EXPIRE id stay => LeaseExpire { id, stay },
+    LEASE_EXPIRE id stay owner => LeaseExpire { id, stay, owner },
     GUARDED guards command: unguarded => Guarded { guards, command },
     13 id ttl => LeaseTtl { id, ttl },
     14 id ttl => LeaseGrant { id, ttl, is_chosen: true },

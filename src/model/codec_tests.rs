@@ -158,8 +158,11 @@ fn proposal() -> impl Strategy<Value = Proposal> {
         }),
         any::<[i64; 2]>().prop_map(|[id, ttl]| Command::LeaseTtl { id: LeaseId::new(id), ttl }),
         any::<i64>().prop_map(|id| Command::LeaseRevoke { id: LeaseId::new(id) }),
-        any::<[i64; 2]>()
-            .prop_map(|[id, stay]| Command::LeaseExpire { id: LeaseId::new(id), stay: LeaseId::new(stay) }),
+        (any::<[i64; 2]>(), "[a-z]{0,4}").prop_map(|([id, stay], owner)| Command::LeaseExpire {
+            id: LeaseId::new(id),
+            stay: LeaseId::new(stay),
+            owner
+        }),
         vec(checkpoint, 0..5).prop_map(Command::LeaseCheckpoint),
         bytes().prop_map(Command::Recipe),
         alarm_change().prop_map(Command::Alarm),

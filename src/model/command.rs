@@ -53,6 +53,8 @@ pub enum Command {
         id: LeaseId,
         /// An unused lease id, to which those locks move.
         stay: LeaseId,
+        /// The [owner](Identity::lease_owner) of the lease. A later lease of another owner with the same id does not end.
+        owner: String,
     },
     /// Save the remaining time to live of leases, so that the next leader continues with it.
     LeaseCheckpoint(Vec<LeaseCheckpoint>),

@@ -198,7 +198,7 @@ mod tests {
             }
             assert_eq!(keys, SIZE_MAX.div_euclid(1 + value.len() as i64 / 1024));
             assert!(admit(lease, true).is_ok());
-            let expire = Command::LeaseExpire { id: lease, stay: LeaseId::NONE };
+            let expire = Command::LeaseExpire { id: lease, stay: LeaseId::NONE, owner: String::new() };
             assert!(super::admit(&handle.context().reader, &expire, || true).unwrap() >= LONG, "its end is long");
         }
         drop(handle);

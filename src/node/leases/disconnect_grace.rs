@@ -36,7 +36,7 @@ impl Sessions<'_> {
     }
 
     /// Shortens the remaining life of a session to `seconds`, until its next renewal. Never extends it.
-    async fn end_in(self, identity: &Identity, lease: LeaseId, seconds: i64) -> Result<(), Error> {
+    async fn end_in(self, identity: &Identity, (lease, owner): (LeaseId, String), seconds: i64) -> Result<(), Error> {
         if self.handle.auth().is_enabled() {
             // This member may be behind. Meanwhile the client may have lost its rights, or the id may name another session.
             self.handle.confirm_reads().await?;
@@ -48,7 +48,7 @@ impl Sessions<'_> {
         let command = if seconds > 0 {
             Command::LeaseCheckpoint(vec![LeaseCheckpoint { id: lease, remaining: seconds }])
         } else {
-            Command::LeaseExpire { id: lease, stay: self.handle.leases().new_id() }
+            Command::LeaseExpire { id: lease, stay: self.handle.leases().new_id(), owner }
         };
         self.handle.propose(Identity::cluster(), command).await.map(drop)
     }
@@ -94,7 +94,7 @@ impl Drop for DisconnectGrace {
         let (handle, identity, lease, seconds) = (self.handle.clone(), self.identity.clone(), self.lease, self.seconds);
         tokio::spawn(async move {
             // If this fails the session ends with its TTL.
-            let end = || Box::pin(handle.sessions().end_in(&identity, lease, seconds));
+            let end = || Box::pin(handle.sessions().end_in(&identity, session, seconds));
             if let Some(Err(error)) = handle.inner().give_ups.in_turn(identity.user.clone(), end).await {
                 tracing::debug!(%error, lease = lease.get(), "could not shorten a session whose stream closed");
             }

@@ -213,6 +213,7 @@ impl Keeper {
 
     fn forget(&mut self, id: LeaseId) {
         self.table.remove(id);
+        self.revocations.cancel(id);
         for answer in self.ending.remove(&id).unwrap_or_default() {
             // The answer is dropped if the client has gone.
             let _ = answer.send(Ok(None));
@@ -330,7 +331,11 @@ impl Keeper {
         while self.revocations.has_room() {
             let Some((owner, id)) = self.table.next_expired() else { return };
             let proposer = Arc::clone(&self.context.proposer);
-            let expire = Command::LeaseExpire { id, stay: proposer.ids().lease() };
+            let expire = Command::LeaseExpire {
+                id,
+                stay: proposer.ids().lease(),
+                owner: String::from_utf8_lossy(&owner).into(),
+            };
             let revoke = async move { proposer.propose_as_leader(term, expire).await.map(drop) };
             let weight = self.context.reader.size_on_lease(id).weight();
             if weight >= LONG {
@@ -347,6 +352,10 @@ impl Keeper {
         match result {
             // The batch of the revocation removes the lease from the table.
             Ok(()) => drop(self.context.metrics.leases_expired.fetch_add(1, Ordering::Relaxed)),
+            // The owner was deleted meanwhile, or a new lease has this id.
+            Err(Error::Rejected(Rejection::LeaseNotFound)) if self.context.reader.has_lease(id) => {
+                self.table.retry_at(id, Instant::now() + RETRY_AFTER);
+            }
             Err(Error::Rejected(Rejection::LeaseNotFound)) => self.forget(id),
             Err(error) => {
                 tracing::warn!(lease = id.get(), %error, "could not revoke an expired lease, will try again");

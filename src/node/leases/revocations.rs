@@ -7,6 +7,7 @@
 //!
 //! An owner enters each of these two lines with only as many leases as can run together. So the owners take turns.
 
+use std::collections::BTreeMap;
 use std::future::ready;
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,8 +16,8 @@ use bytes::Bytes;
 use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream::{FuturesUnordered, select};
-use model::LeaseId;
-use tokio::sync::{AcquireError, OwnedSemaphorePermit, Semaphore};
+use model::{LeaseId, Rejection};
+use tokio::sync::{AcquireError, OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::error::Error;
@@ -41,6 +42,8 @@ pub(crate) struct Revocations {
     paced: FuturesUnordered<BoxFuture<'static, Revoked>>,
     medium: Line,
     long: Line,
+    /// Dropping one of these ends the wait of a revocation for its turn.
+    waits: BTreeMap<LeaseId, oneshot::Sender<()>>,
 }
 
 /// The permits of a line: those of each owner, and those of all owners together.
@@ -59,6 +62,7 @@ impl Revocations {
             paced: FuturesUnordered::new(),
             medium: Line::new(MEDIUM_WEIGHT_MAX as usize),
             long: Line::new(1),
+            waits: BTreeMap::new(),
         }
     }
 
@@ -103,8 +107,15 @@ impl Revocations {
         revoke: impl Future<Output = Result<(), Error>> + Send + 'static,
         flushed: impl Future<Output = ()> + Send + 'static,
     ) {
+        let (wait, cancelled) = oneshot::channel();
+        self.waits.insert(id, wait);
         self.paced.push(Box::pin(async move {
-            let (_turn, begun) = (turn.await, Instant::now());
+            let _turn = tokio::select! {
+                biased;
+                _ = cancelled => return (id, Err(Rejection::LeaseNotFound.into())),
+                turn = turn => turn,
+            };
+            let begun = Instant::now();
             let result = revoke.await;
             if result.is_ok() {
                 // Other writes get at least half of the time.
@@ -113,6 +124,11 @@ impl Revocations {
             }
             (id, result)
         }));
+    }
+
+    /// Cancels the revocation of a lease that has ended, if it waits for its turn. A new lease can get the same id.
+    pub(crate) fn cancel(&mut self, id: LeaseId) {
+        self.waits.remove(&id);
     }
 
     /// Runs the revocations until one has ended; `None` if there are none. Cancel safe.
@@ -175,6 +191,15 @@ mod tests {
         assert_eq!(revocations.ended().await, Some((first, Ok(()))));
         assert!(begun.elapsed() >= STORE_WAIT_MAX);
         assert_eq!(revocations.ended().await, Some((second, Ok(()))));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_revocation_that_waits_for_its_turn_ends_with_its_lease() {
+        let (mut revocations, ended) = (Revocations::new(), LeaseId::new(2));
+        revocations.add_long(&Bytes::new(), LeaseId::new(1), pending(), ready(()));
+        revocations.add_long(&Bytes::new(), ended, ready(Ok(())), ready(()));
+        revocations.cancel(ended);
+        assert_eq!(revocations.ended().await, Some((ended, Err(Rejection::LeaseNotFound.into()))));
     }
 
     #[tokio::test(start_paused = true)]

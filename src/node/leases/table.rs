@@ -237,7 +237,7 @@ impl LeaseTable {
 
     /// Makes a lease due again at `at`, because its revocation failed. Does nothing if it no longer exists.
     pub(crate) fn retry_at(&mut self, id: LeaseId, at: Instant) {
-        if self.leading {
+        if self.leading && self.leases.get(&id).is_some_and(|lease| lease.ending) {
             self.set_deadline(id, Some(at));
         }
     }

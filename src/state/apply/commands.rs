@@ -123,7 +123,10 @@ impl Machine {
             }
             Command::LeaseTtl { id, ttl } => self.change_ttl(group, id, ttl).map_err(ReadError::from),
             Command::LeaseRevoke { id } => self.end_lease(group, id, expiry::delete),
-            Command::LeaseExpire { id, stay } => {
+            Command::LeaseExpire { id, stay, owner } => {
+                if self.shared.leases.read().info(id).is_some_and(|lease| lease.owner != owner) {
+                    return Err(Rejection::LeaseNotFound.into());
+                }
                 self.end_lease(group, id, |batch, queues, keys| expiry::expire(batch, queues, (id, stay), keys))
             }
             Command::LeaseCheckpoint(checkpoints) => Ok(self.checkpoint(group, &checkpoints)),

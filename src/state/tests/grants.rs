@@ -378,13 +378,27 @@ fn a_user_who_may_report_uses_only_its_own_sessions() {
     ok(&mut rig, &a, revoke(1));
 }
 
+/// The expiry of lease 1, if it belongs to the subject with this name.
+fn expiry_for(name: &str) -> Command {
+    Command::LeaseExpire { id: LeaseId::new(1), stay: LeaseId::new(9), owner: member(name).lease_owner().into() }
+}
+
+#[test]
+fn a_late_expiry_does_not_end_the_lease_of_another_owner_with_the_same_id() {
+    let mut rig = secured();
+    let session = OpenSession { lease: LeaseId::new(1), ttl: 60, record: None };
+    ok(&mut rig, &member("b"), acquire(Session::New(session)));
+    assert_eq!(rig.reply_to(Identity::cluster(), expiry_for("a")).result, Err(Rejection::LeaseNotFound));
+    assert!(!rig.keys_of(LeaseId::new(1)).is_empty());
+}
+
 #[test]
 fn the_owner_of_an_expired_session_frees_its_delayed_lock() {
     let mut rig = secured();
     let value = bytes(r#"{"lock_delay":{"seconds":15,"locks":"/pay/locks/"}}"#);
     let record = Some(SessionRecord { key: bytes("/pay/_sessions/1"), value });
     ok(&mut rig, &member("a"), acquire(Session::New(OpenSession { lease: LeaseId::new(1), ttl: 60, record })));
-    ok(&mut rig, &Identity::cluster(), Command::LeaseExpire { id: LeaseId::new(1), stay: LeaseId::new(9) });
+    ok(&mut rig, &Identity::cluster(), expiry_for("a"));
     denied(&mut rig, &member("b"), release(1));
     ok(&mut rig, &member("a"), release(1));
     assert!(rig.keys_of(LeaseId::new(9)).is_empty());

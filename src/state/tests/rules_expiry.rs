@@ -45,7 +45,7 @@ fn nominate(lease: i64, election: &str, priority: i32) -> Command {
 }
 
 fn expire(lease: i64, stay: i64) -> Command {
-    Command::LeaseExpire { id: id(lease), stay: id(stay) }
+    Command::LeaseExpire { id: id(lease), stay: id(stay), owner: String::new() }
 }
 
 fn claimed(outcome: Outcome) -> ClaimOutcome {
