@@ -235,7 +235,7 @@ impl LeaseTable {
         Some(id)
     }
 
-    /// Makes a lease due again at `at`, because its revocation failed. Does nothing if it no longer exists.
+    /// Makes a lease due again at `at`, because its revocation failed. Does nothing if it has ended, also if a new lease has its id.
     pub(crate) fn retry_at(&mut self, id: LeaseId, at: Instant) {
         if self.leading && self.leases.get(&id).is_some_and(|lease| lease.ending) {
             self.set_deadline(id, Some(at));
