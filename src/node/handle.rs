@@ -17,6 +17,7 @@ use tokio::sync::{Notify, watch as latest};
 use tokio::time::{Instant, timeout};
 use watch::{HubHandle, WatchStream};
 
+use crate::auth::ATTEMPTS_MAX;
 use crate::auth::authentication::{Authentication, ReadPermission};
 use crate::claims::give_ups::GiveUps;
 use crate::claims::waiters::WaitersHandle;
@@ -404,10 +405,10 @@ impl Handle {
         Box::pin(self.propose_with_retry(identity, command, is_short)).await
     }
 
-    /// Proposes a command once more if users or roles changed before its entry. This member has applied that change when it gets the refusal.
+    /// Proposes a command again if users or roles changed before its entry. This member has applied that change when it gets the refusal.
     async fn propose_with_retry(
         &self,
-        identity: Identity,
+        mut identity: Identity,
         command: Command,
         is_short: bool,
     ) -> Result<(Revision, Outcome), Error> {
@@ -418,11 +419,14 @@ impl Handle {
                 Box::pin(self.propose_long(identity, command)).await
             }
         };
-        match propose(identity.clone(), command.clone()).await {
-            Err(Error::Rejected(Rejection::AuthOldRevision)) => {}
-            answer => return answer,
+        for _ in 1..ATTEMPTS_MAX {
+            match propose(identity.clone(), command.clone()).await {
+                Err(Error::Rejected(Rejection::AuthOldRevision)) => {}
+                answer => return answer,
+            }
+            identity = self.auth().refreshed(identity).ok_or(Rejection::AuthOldRevision)?;
         }
-        propose(self.auth().refreshed(identity).ok_or(Rejection::AuthOldRevision)?, command).await
+        propose(identity, command).await
     }
 
     /// Proposes a long write when it is the turn of its user.

@@ -25,8 +25,8 @@ use crate::auth::passwords::LoginPriority;
 use crate::error::Error;
 use crate::sub_handles::AccessControl;
 
-/// Maximum number of attempts of a login while users or roles change.
-const ATTEMPTS_MAX: usize = 8;
+/// Maximum number of attempts of a login or a write while users or roles change.
+pub(crate) const ATTEMPTS_MAX: usize = 8;
 
 /// Longest time for which a member tries to catch up before it refuses a user.
 const CATCH_UP_MAX: Duration = Duration::from_secs(2);
@@ -49,9 +49,9 @@ impl AccessControl<'_> {
             }),
         };
         let identity = identity.ok_or(Rejection::InvalidAuthToken)?;
-        // A member that is ahead has signed this token.
-        if self.revision().is_some_and(|known| known < identity.auth_revision) {
-            self.catch_up().await;
+        // A member that is ahead has signed this token. Here, its name may still belong to a deleted user.
+        if self.revision().is_some_and(|known| known < identity.auth_revision) && !self.catch_up().await {
+            return Err(Rejection::InvalidAuthToken);
         }
         Ok(identity)
     }
@@ -75,10 +75,10 @@ impl AccessControl<'_> {
         check()
     }
 
-    /// Waits for all acknowledged changes. Without a quorum it gives up, and the local state decides.
-    async fn catch_up(self) {
+    /// Waits for all acknowledged changes. Returns false if it gives up, as it does without a quorum.
+    async fn catch_up(self) -> bool {
         // On the heap, because few requests need this large future.
-        _ = Box::pin(timeout(CATCH_UP_MAX, self.handle.confirm_reads())).await;
+        matches!(Box::pin(timeout(CATCH_UP_MAX, self.handle.confirm_reads())).await, Ok(Ok(_)))
     }
 
     /// The same user at the present revision of users and roles, if the login is still valid. `None` if this member grants JSON Web Tokens,
@@ -318,7 +318,7 @@ impl AccessControl<'_> {
     ///
     /// As [`Self::permit_root`]; see [`Error`].
     pub async fn all(self, identity: &Identity) -> Result<Arc<Auth>, Error> {
-        let auth = self.fresh_auth().await?;
+        let auth = self.fresh_auth(identity).await?;
         auth.permit_root(identity)?;
         Ok(auth)
     }
@@ -329,7 +329,7 @@ impl AccessControl<'_> {
     ///
     /// [`Rejection::UserNotFound`]; as [`Self::permit_root`]; see [`Error`].
     pub async fn user_roles(self, identity: &Identity, name: &str) -> Result<Vec<String>, Error> {
-        let auth = self.fresh_auth().await?;
+        let auth = self.fresh_auth(identity).await?;
         if identity.user != name || name.is_empty() {
             auth.permit_root(identity)?;
         }
@@ -343,7 +343,7 @@ impl AccessControl<'_> {
     ///
     /// [`Rejection::RoleNotFound`]; as [`Self::permit_root`]; see [`Error`].
     pub async fn role_permissions(self, identity: &Identity, name: &str) -> Result<Vec<Permission>, Error> {
-        let auth = self.fresh_auth().await?;
+        let auth = self.fresh_auth(identity).await?;
         if !auth.user(&identity.user).is_some_and(|user| user.has_role(name)) {
             auth.permit_root(identity)?;
         }
@@ -355,10 +355,12 @@ impl AccessControl<'_> {
         Ok(role.permissions().collect())
     }
 
-    /// Returns the auth store, no older than this call.
-    async fn fresh_auth(self) -> Result<Arc<Auth>, Error> {
+    /// Returns the auth store, no older than this call. Refuses a login that has ended by then.
+    async fn fresh_auth(self, identity: &Identity) -> Result<Arc<Auth>, Error> {
         self.handle.confirm_reads().await?;
-        Ok(self.current())
+        let auth = self.current();
+        auth.permit_user(identity)?;
+        Ok(auth)
     }
 }
 

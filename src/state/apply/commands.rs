@@ -215,7 +215,7 @@ impl Machine {
     ) -> Result<(Outcome, Written), ReadError> {
         let mut batch = WriteBatch::new(&group.view, &self.shared.leases).proposed_at(group.now_ms);
         let outcome = command(&mut batch, &mut self.queues)?;
-        expiry::end_without_key(&mut batch, &mut self.queues, rights)?;
+        expiry::end_without_key(&mut batch, &mut self.queues, identity, rights)?;
         let written = batch.finish();
         let is_too_long = |event: &Event| event.is_create() && event.kv.key.len() > USER_KEY_BYTES_MAX;
         if !rights.is_all() {

@@ -9,7 +9,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use model::{KeyValue, LeaseId, PutRequest, Rejection, Rights, namespace_of};
+use model::{Identity, KeyValue, LeaseId, PutRequest, Rejection, Rights, namespace_of};
 use recipes::{ClaimRecord, LockDelay, ResourceKind, contender_key, sync};
 
 use crate::apply::queues::{LINE_WEIGHT_MAX, Queues};
@@ -67,11 +67,12 @@ fn delete_all<'k>(
     lookup::for_each(batch.view(), keys, |kv| end(batch, kv, succession))
 }
 
-/// Ends the leases whose own key the command has deleted or moved, and deletes their other keys. `rights` are those of the
-/// command's client.
+/// Ends the leases whose own key the command has deleted or moved, and deletes their other keys. `identity` and `rights` are
+/// those of the command's client.
 pub(crate) fn end_without_key(
     batch: &mut WriteBatch<'_>,
     queues: &mut Queues,
+    identity: &Identity,
     rights: &Rights,
 ) -> Result<(), ReadError> {
     let mut leases = batch.without_their_key();
@@ -82,7 +83,7 @@ pub(crate) fn end_without_key(
             return Err(Rejection::RequestTooLarge.into());
         }
     }
-    leases.retain(|lease| batch.leases().read().ends_for(*lease, rights));
+    leases.retain(|lease| batch.leases().read().ends_for(*lease, identity, rights));
     leases.iter().for_each(|lease| batch.end_lease(*lease));
     if batch.uses_ending_lease() {
         return Err(Rejection::LeaseNotFound.into());

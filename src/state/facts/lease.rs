@@ -261,9 +261,14 @@ impl LeaseTable {
     }
 
     /// Whether a client ends a lease when it deletes the lease's own key. It does not if the lease has keys of others too.
-    pub(crate) fn ends_for(&self, id: LeaseId, rights: &Rights) -> bool {
+    /// A client other than the owner needs the right to write the further keys, because the end deletes them.
+    pub(crate) fn ends_for(&self, id: LeaseId, identity: &Identity, rights: &Rights) -> bool {
         self.leases.get(&id).is_some_and(|lease| {
-            lease.is_within(rights, &OWN_KEYS, |key| lease.is_given(id, key) || is_session_record(key, id))
+            let is_exempt = |key: &Bytes| lease.is_given(id, key) || is_session_record(key, id);
+            let is_own_key = |key: &Bytes| lease.key.as_ref() == Some(key);
+            lease.is_within(rights, &OWN_KEYS, is_exempt)
+                && (identity.owns(&lease.owner)
+                    || lease.is_within(rights, &[Right::Write], |key| is_exempt(key) || is_own_key(key)))
         })
     }
 

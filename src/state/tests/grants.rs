@@ -378,6 +378,21 @@ fn a_user_who_may_report_uses_only_its_own_sessions() {
     ok(&mut rig, &a, revoke(1));
 }
 
+#[test]
+fn the_last_party_of_a_barrier_ends_no_lock_of_another_party() {
+    let mut rig = secured();
+    let arrive = |lease| {
+        let prefix = bytes("/pay/cyclic-barriers/b/");
+        recipe(&Arrive { prefix, session: new_session(lease), parties: 3, generation: None }.into())
+    };
+    ok(&mut rig, &member("a"), arrive(1));
+    ok(&mut rig, &member("a"), acquire(Session::Existing(LeaseId::new(1))));
+    ok(&mut rig, &member("b"), arrive(2));
+    ok(&mut rig, &member("c"), arrive(3));
+    assert!(rig.keys_of(LeaseId::new(1)).contains(&contender_key(&bytes(LOCK), LeaseId::new(1))));
+    assert!(!rig.reader().has_lease(LeaseId::new(2)), "a session without further keys ends with the trip");
+}
+
 /// The expiry of lease 1, if it belongs to the subject with this name.
 fn expiry_for(name: &str) -> Command {
     Command::LeaseExpire { id: LeaseId::new(1), stay: LeaseId::new(9), owner: member(name).lease_owner().into() }

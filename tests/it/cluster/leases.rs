@@ -125,6 +125,46 @@ async fn a_follower_that_is_behind_renews_by_the_present_roles() {
     assert_eq!(status().await, 200, "the follower catches up before it refuses");
 }
 
+/// At the follower, the name in the token could belong to a deleted user with other roles.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_follower_that_cannot_catch_up_refuses_a_newer_json_web_token() {
+    if Program::chosen() == Program::Etcd {
+        return;
+    }
+    let secret = tempfile::NamedTempFile::new().expect("a file");
+    std::fs::write(secret.path(), "a secret").expect("written");
+    let tokens = format!("--auth-token=jwt,sign-method=HS256,priv-key={}", secret.path().display());
+    let cluster = Cluster::start(3, 0, &[CALM, &tokens]).await;
+    let leader = cluster.leader().await;
+    let follower = (leader + 1) % 3;
+    let post = async |at: usize, path: &str, headers: &str, body: &str| {
+        request(&cluster.members[at].client_url, "POST", &format!("/v3/{path}"), headers, body)
+            .await
+            .expect("an answer")
+    };
+    let root = r#"{"name":"root","password":"secret"}"#;
+    for (path, body) in
+        [("auth/user/add", root), ("auth/user/grant", r#"{"user":"root","role":"root"}"#), ("auth/enable", "{}")]
+    {
+        assert_eq!(post(leader, path, "", body).await.status, 200, "{path}");
+    }
+    let log_in = async || {
+        let login = post(leader, "auth/authenticate", "", root).await.body;
+        format!("Authorization: {}\r\n", login["token"].as_str().expect("a token"))
+    };
+    let read =
+        async |token: &str| post(follower, "kv/range", token, r#"{"key":"YQ==","serializable":true}"#).await.status;
+    let token = log_in().await;
+    cluster.until("the follower has applied all", async || (read("").await != 200).then_some(())).await;
+    assert_eq!(read(&token).await, 200);
+    cluster.network.close_port(follower, leader);
+    assert_eq!(post(leader, "auth/role/add", &token, r#"{"name":"r"}"#).await.status, 200);
+    let token = log_in().await;
+    assert_eq!(read(&token).await, 401);
+    cluster.network.heal();
+    cluster.until("a read", async || (read(&token).await == 200).then_some(())).await;
+}
+
 /// K32: the leader changes twice during each TTL of a lease. Without renewals, the lease ends within twice its TTL.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn k32_a_lease_ends_although_the_leader_changes_all_the_time() {

@@ -363,6 +363,9 @@ async fn a_write_outlives_a_change_of_roles_unless_it_takes_the_login() {
         handle.auth().change(Identity::cluster(), change).await.expect("a change");
         assert_eq!(handle.put(svc.clone(), put.clone()).await.err(), refusal.map(node::Error::from));
     }
+    let ended = Some(Rejection::InvalidAuthToken.into());
+    assert_eq!(handle.auth().user_roles(&svc, "svc").await.err(), ended, "the roles of the new user");
+    assert_eq!(handle.auth().role_permissions(&svc, "svc").await.err(), ended);
     drop(handle);
     member.stop().await;
 }
