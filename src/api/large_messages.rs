@@ -106,6 +106,7 @@ impl LargeMessages {
     pub(crate) fn set_user(&self, paces: &Paces, user: &str) {
         self.0.has_name.store(!user.is_empty(), Ordering::Relaxed);
         let user = User { pace: paces.of(user), share: self.0.memory.share_of(user) };
+        user.pace.queue_wakes();
         *self.0.user.lock() = user;
     }
 

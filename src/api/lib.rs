@@ -26,6 +26,7 @@ mod traces;
 mod traffic;
 mod user_pace;
 mod user_rates;
+mod wake_queue;
 
 mod calls;
 mod grpc;

@@ -35,6 +35,7 @@ use crate::options::Options;
 use crate::served_apis::ServedApis;
 use crate::traces::{Protocol, RequestSpan, Traces};
 use crate::traffic::Traffic;
+use crate::wake_queue::WakeQueue;
 
 /// Routes the requests of one connection. Cheap to clone.
 #[derive(Clone)]
@@ -103,6 +104,7 @@ impl Service<Request<Incoming>> for RequestRouter {
     type Future = Answer;
 
     fn call(&self, mut request: Request<Incoming>) -> Answer {
+        WakeQueue::leave();
         let routes = &*self.routes;
         let needs_authentication = self.needs_authentication();
         self.caller.mark(&mut request, needs_authentication);

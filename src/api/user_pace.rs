@@ -20,6 +20,8 @@ use parking_lot::Mutex;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{Instant, sleep};
 
+use crate::wake_queue::WakeQueue;
+
 /// Duration of the work between two pauses.
 const SLICE: Duration = Duration::from_millis(20);
 
@@ -53,6 +55,7 @@ pub struct Pace {
     large: Semaphore,
     /// Its holder converts a large message from or to JSON.
     pub(crate) conversion: Arc<Semaphore>,
+    woken: Arc<WakeQueue>,
     /// Whether the user is authenticated.
     has_name: bool,
 }
@@ -75,7 +78,7 @@ impl Paces {
         self.0.get_or_create(user, || {
             let work = Mutex::new((Duration::ZERO, Instant::now()));
             let (pause, large, conversion) = (Semaphore::new(1), Semaphore::new(1), Arc::new(Semaphore::new(1)));
-            Arc::new(Pace { work, pause, large, conversion, has_name: !user.is_empty() })
+            Arc::new(Pace { work, pause, large, conversion, woken: Arc::default(), has_name: !user.is_empty() })
         })
     }
 
@@ -94,6 +97,13 @@ impl Paces {
 }
 
 impl Pace {
+    /// Lets the running task wait in the [queue](WakeQueue) of an authenticated user after each wake.
+    pub(crate) fn queue_wakes(&self) {
+        if self.has_name {
+            self.woken.join();
+        }
+    }
+
     /// Runs a request that waits, or that may take long. Such requests of a user work one at a time, because each can move its work to another thread.
     pub async fn run(&self, request: impl Future<Output = Response>) -> Response {
         let step = if self.has_name { Step::BesideOtherTasks } else { Step::Exclusive };
@@ -148,6 +158,7 @@ impl Pace {
 
     /// Runs a future. Each of its polls counts as work, and runs in the way that `next_step` returns.
     async fn drive<T>(&self, future: impl Future<Output = T>, next_step: impl Fn() -> Step) -> T {
+        self.queue_wakes();
         let mut future = pin!(future);
         loop {
             let step = next_step();

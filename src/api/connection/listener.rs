@@ -15,6 +15,7 @@ use crate::connection::Connections;
 use crate::connection::admission::Admission;
 use crate::draining::Draining;
 use crate::socket::{Socket, Stream};
+use crate::wake_queue::Queueable;
 
 /// Pause after a lack of resources. An error such as "too many open files" persists until the process closes a file.
 const BACK_OFF: Duration = Duration::from_millis(50);
@@ -37,7 +38,8 @@ pub(crate) async fn serve(
                 let Ok(admitted) = admission.admit(address.ip()).await else { continue };
                 let activity = admitted.activity.clone();
                 let connection = connections.clone();
-                activity.is_served_by(tasks.spawn(async move { connection.serve(stream, address, &admitted).await }));
+                let served = async move { connection.serve(stream, address, &admitted).await };
+                activity.is_served_by(tasks.spawn(Queueable::new(served)));
             }
         }
     }

@@ -37,6 +37,7 @@ use crate::options::Options;
 use crate::request_router::RequestRouter;
 use crate::served_apis::ServedApis;
 use crate::socket::Stream;
+use crate::wake_queue::Queueable;
 
 /// Largest header list in bytes, as HTTP/2 counts it. Also the most that HTTP/1 buffers before the end of a head.
 const HEADERS_BYTES_MAX: u32 = 16 * 1024;
@@ -234,6 +235,6 @@ where
     F: Future<Output: Send> + Send + 'static,
 {
     fn execute(&self, request: F) {
-        self.0.spawn(request);
+        self.0.spawn(Queueable::new(request));
     }
 }

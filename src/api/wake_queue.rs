@@ -1,0 +1,206 @@
+//! A queue for the woken tasks of one user.
+//!
+//! One write can wake tens of thousands of streams and waiting requests. The runtime runs tasks in order, so the tasks of other users would
+//! wait behind all of them. Instead, the runtime gets a few tasks of each user at a time, and the others wait in the queue of their user.
+
+use std::collections::VecDeque;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, Wake, Waker};
+
+use parking_lot::Mutex;
+use pin_project_lite::pin_project;
+
+/// Maximum number of woken tasks of one user that the runtime has at a time.
+const TURNS_MAX: usize = 32;
+
+tokio::task_local! {
+    /// The task that runs.
+    static CURRENT: Arc<Task>;
+}
+
+/// The woken tasks of one user.
+#[derive(Debug, Default)]
+pub(crate) struct WakeQueue(Mutex<Line>);
+
+#[derive(Debug, Default)]
+struct Line {
+    /// Number of tasks that have a turn.
+    turns: usize,
+    waiting: VecDeque<Arc<Task>>,
+}
+
+/// A task of the runtime, and its place in a queue. The sources of its events get it as their waker.
+#[derive(Debug)]
+struct Task {
+    /// The waker of the runtime.
+    waker: Waker,
+    place: Mutex<Place>,
+}
+
+#[derive(Debug, Default)]
+struct Place {
+    queue: Option<Arc<WakeQueue>>,
+    /// Whether the task waits in a queue, or has a turn.
+    is_queued: bool,
+    turn: Option<Turn>,
+    has_ended: bool,
+}
+
+/// The right of a task to one poll. Dropping it passes the turn on.
+#[derive(Debug)]
+struct Turn(Arc<WakeQueue>);
+
+/// Ends the place of a task when its future is dropped.
+struct Membership(Arc<Task>);
+
+pin_project! {
+    /// The whole future of a task that can [join](WakeQueue::join) a queue. The runtime always polls it after a wake, so it never keeps a turn.
+    pub(crate) struct Queueable<F> {
+        #[pin]
+        future: F,
+        membership: Option<Membership>,
+    }
+}
+
+impl WakeQueue {
+    /// Sends the later wakes of the running task through this queue, if the task is [`Queueable`].
+    pub(crate) fn join(self: &Arc<Self>) {
+        _ = CURRENT.try_with(|task| task.place.lock().queue = Some(Arc::clone(self)));
+    }
+
+    /// Lets the running task leave its queue. The task of an HTTP/1 connection can serve another user next.
+    pub(crate) fn leave() {
+        _ = CURRENT.try_with(|task| task.place.lock().queue = None);
+    }
+
+    /// Gives a free turn to the first task that has not ended.
+    fn give_turn(self: &Arc<Self>) {
+        loop {
+            let mut line = self.0.lock();
+            if line.turns == TURNS_MAX {
+                return;
+            }
+            let Some(task) = line.waiting.pop_front() else { return };
+            let mut place = task.place.lock();
+            if !place.has_ended {
+                line.turns += 1;
+                place.turn = Some(Turn(Arc::clone(self)));
+                drop((place, line));
+                return task.waker.wake_by_ref();
+            }
+        }
+    }
+}
+
+impl Wake for Task {
+    fn wake(self: Arc<Self>) {
+        let mut place = self.place.lock();
+        let Some(queue) = place.queue.clone() else {
+            drop(place);
+            return self.waker.wake_by_ref();
+        };
+        let was_queued = std::mem::replace(&mut place.is_queued, true);
+        drop(place);
+        if !was_queued {
+            queue.0.lock().waiting.push_back(self);
+            queue.give_turn();
+        }
+    }
+}
+
+impl Drop for Turn {
+    fn drop(&mut self) {
+        self.0.0.lock().turns -= 1;
+        self.0.give_turn();
+    }
+}
+
+impl Drop for Membership {
+    fn drop(&mut self) {
+        // The lock must be free when the turn passes on.
+        let place = std::mem::replace(&mut *self.0.place.lock(), Place { has_ended: true, ..Place::default() });
+        drop(place);
+    }
+}
+
+impl<F> Queueable<F> {
+    pub(crate) const fn new(future: F) -> Self {
+        Self { future, membership: None }
+    }
+}
+
+impl<F: Future> Future for Queueable<F> {
+    type Output = F::Output;
+
+    fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<F::Output> {
+        let this = self.project();
+        let new = || Membership(Arc::new(Task { waker: context.waker().clone(), place: Mutex::default() }));
+        let Membership(task) = this.membership.get_or_insert_with(new);
+        let mut place = task.place.lock();
+        let turn = place.turn.take();
+        place.is_queued &= turn.is_none();
+        drop(place);
+        let waker = Waker::from(Arc::clone(task));
+        CURRENT.sync_scope(Arc::clone(task), || this.future.poll(&mut Context::from_waker(&waker)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::{AtomicUsize, Ordering};
+
+    use tokio::sync::{mpsc, watch};
+    use tokio::task::JoinHandle;
+
+    use super::*;
+
+    const TASKS: usize = 1000;
+
+    /// Starts tasks that wait in `queue` for a change, and then count themselves. Returns when all of them wait.
+    async fn waiting(
+        queue: &Arc<WakeQueue>,
+        change: &watch::Sender<()>,
+        ran: &Arc<AtomicUsize>,
+    ) -> Vec<JoinHandle<()>> {
+        let (started, mut all_started) = mpsc::channel::<()>(1);
+        let start = |_| {
+            let (queue, mut change, ran, started) =
+                (Arc::clone(queue), change.subscribe(), Arc::clone(ran), started.clone());
+            tokio::spawn(Queueable::new(async move {
+                queue.join();
+                drop(started);
+                change.changed().await.unwrap();
+                ran.fetch_add(1, Ordering::Relaxed);
+            }))
+        };
+        let tasks = (0..TASKS).map(start).collect();
+        drop(started);
+        all_started.recv().await;
+        tasks
+    }
+
+    #[tokio::test]
+    async fn another_task_does_not_wait_for_all_woken_tasks_of_a_user() {
+        let (queue, change, ran) = (Arc::default(), watch::Sender::new(()), Arc::default());
+        let tasks = waiting(&queue, &change, &ran).await;
+        let before = Arc::clone(&ran);
+        let other = tokio::spawn(async move {
+            change.send_replace(());
+            tokio::spawn(async move { before.load(Ordering::Relaxed) }).await.unwrap()
+        });
+        assert!(other.await.unwrap() <= TURNS_MAX);
+        futures::future::try_join_all(tasks).await.unwrap();
+        assert_eq!(ran.load(Ordering::Relaxed), TASKS);
+    }
+
+    #[tokio::test]
+    async fn tasks_that_end_with_a_turn_or_in_the_queue_keep_no_turn() {
+        let (queue, change, ran) = (Arc::default(), watch::Sender::new(()), Arc::default());
+        let tasks = waiting(&queue, &change, &ran).await;
+        change.send_replace(());
+        tasks.iter().step_by(2).for_each(JoinHandle::abort);
+        futures::future::join_all(tasks).await;
+        assert_eq!((ran.load(Ordering::Relaxed), queue.0.lock().turns), (TASKS / 2, 0));
+    }
+}
