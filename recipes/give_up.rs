@@ -51,6 +51,8 @@ pub enum GiveUpExtent {
     IfWaiting(Vec<Place>),
     /// As [`Self::IfUnseen`], and only while this key does not exist. It marks a round in which all places are taken.
     IfUncounted(Bytes),
+    /// The record, unless it was written after this revision.
+    IfUnchangedSince(Revision),
 }
 
 wire! { GiveUpExtent:
@@ -60,6 +62,7 @@ wire! { GiveUpExtent:
     3 notice => Broken(notice),
     4 places: place_list => IfWaiting(places),
     5 sign => IfUncounted(sign),
+    6 revision => IfUnchangedSince(revision),
 }
 
 /// Notification of a session: a key on its lease, which its streams follow. A lease without a session gets none.
@@ -106,7 +109,10 @@ impl GiveUp {
                 places.iter().try_for_each(|place| place.check(LeaseId::new(i64::MAX)))?
             }
             GiveUpExtent::IfUncounted(sign) => check_key(sign)?,
-            GiveUpExtent::Whole | GiveUpExtent::Hold(_) | GiveUpExtent::IfUnseen => {}
+            GiveUpExtent::Whole
+            | GiveUpExtent::Hold(_)
+            | GiveUpExtent::IfUnseen
+            | GiveUpExtent::IfUnchangedSince(_) => {}
         }
         check_key(&self.record)
     }
@@ -138,7 +144,10 @@ impl GiveUp {
             GiveUpExtent::IfUncounted(sign) if ledger.get(sign)?.is_some() => {
                 return Ok(GiveUpOutcome::Stays { holds });
             }
-            GiveUpExtent::IfUnseen | GiveUpExtent::IfUncounted(_) => {}
+            GiveUpExtent::IfUnchangedSince(revision) if kv.mod_revision > *revision => {
+                return Ok(GiveUpOutcome::Stays { holds });
+            }
+            GiveUpExtent::IfUnseen | GiveUpExtent::IfUncounted(_) | GiveUpExtent::IfUnchangedSince(_) => {}
             GiveUpExtent::IfWaiting(places) => match waits(places, kv.lease, ledger)? {
                 Some(true) => {}
                 Some(false) => return Ok(GiveUpOutcome::Stays { holds }),

@@ -7,7 +7,7 @@
 //! polled, and would keep its turn.
 //!
 //! Small messages go to tonic. If they are compressed or translated afterwards, they count in the pace of their user too.
-//! So does each message that wakes the stream of an authenticated user.
+//! So does each message that wakes the stream of an authenticated user, and each event for such a user.
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
@@ -24,13 +24,14 @@ use model::{Event, KeyValue};
 use node::{Selection, WatchEvents, beside_other_tasks};
 use parking_lot::Mutex;
 use prost::Message;
+use tokio::time::timeout;
 use tokio_util::task::AbortOnDropHandle;
 use tonic::codec::{CompressionEncoding, EncodeBody, EncodeBuf, Encoder};
 use tonic::{Extensions, Response, Status};
 
-use crate::connection::response_memory::{LargeShare, ResponseMemory};
+use crate::connection::response_memory::{LargeShare, ResponseMemory, TurnOfLarge};
 use crate::gateway::JsonLines;
-use crate::user_pace::{Pace, Paces, WAKE_WORK};
+use crate::user_pace::{LargeTurn, Pace, Paces, WAKE_WORK};
 
 /// Size in bytes from which a message of a stream is large.
 const LARGE_BYTES: usize = 32 * 1024;
@@ -45,6 +46,15 @@ const LONG_ENCODING_BYTES: usize = 1024 * 1024;
 /// Estimated time to compress or translate a small message, and the time that each of its KiB adds.
 const MESSAGE_WORK: Duration = Duration::from_micros(100);
 const KIB_WORK: Duration = Duration::from_micros(40);
+
+/// Estimated time to convert and encode one event.
+const EVENT_WORK: Duration = Duration::from_nanos(500);
+
+/// Upper bound of the bytes that a message needs for the numbers and tags of one key, or of its header.
+const FIELDS_BYTES: usize = 64;
+
+/// Longest time for which a message keeps the turn of its user while it waits for the turn of its address.
+const ADDRESS_WAIT_MAX: Duration = Duration::from_millis(100);
 
 /// Marks a response whose only message takes long to encode, in its extensions.
 #[derive(Clone, Copy, Debug)]
@@ -118,10 +128,21 @@ impl LargeMessages {
     /// Whether a message with these events has to take this way.
     pub(crate) fn are_large(&self, events: &WatchEvents) -> bool {
         let many = if self.are_json() { MANY_EVENTS_IN_JSON } else { MANY_EVENTS };
-        let size = |kv: &KeyValue| kv.key.len() + kv.value.len();
-        let previous = |event: &Event| event.previous.as_ref().filter(|_| events.prev_kv).map_or(0, size);
-        events.selections().iter().map(Selection::len).sum::<usize>() >= many
-            || events.iter().map(|event| size(&event.kv) + previous(event)).sum::<usize>() >= LARGE_BYTES
+        // The response for an authenticated user must not turn out large when it is built. It would wait, and no limit would count it.
+        let fields = if self.0.has_name.load(Ordering::Relaxed) { FIELDS_BYTES } else { 0 };
+        count_of(events) >= many || bytes_of(events, fields) >= LARGE_BYTES
+    }
+
+    /// The work for a small message with these events, if it has to [wait for its pace](Self::pace). `is_first`: it begins a burst.
+    pub(crate) fn work_of(&self, events: &WatchEvents, is_first: bool) -> Option<Duration> {
+        let sending = if self.are_small_costly() {
+            costly_work(bytes_of(events, 0))
+        } else if self.0.has_name.load(Ordering::Relaxed) {
+            WAKE_WORK * u32::from(is_first)
+        } else {
+            return None;
+        };
+        Some(sending + EVENT_WORK * u32::try_from(count_of(events)).expect("a small message"))
     }
 
     /// Whether a small message has to [wait for its pace](Self::pace_small). `has_waited`: the message has woken its stream.
@@ -136,9 +157,12 @@ impl LargeMessages {
 
     /// Waits until the pace of the user allows a small message of this size.
     pub(crate) async fn pace_small(&self, bytes: usize) {
+        self.pace(if self.are_small_costly() { costly_work(bytes) } else { WAKE_WORK }).await;
+    }
+
+    /// Waits until the pace of the user allows this work.
+    pub(crate) async fn pace(&self, work: Duration) {
         let pace = Arc::clone(&self.0.user.lock().pace);
-        let kib = u32::try_from(bytes / 1024).expect("a small message");
-        let work = if self.are_small_costly() { MESSAGE_WORK + KIB_WORK * kib } else { WAKE_WORK };
         pace.announce_for_stream(work).await;
     }
 
@@ -160,8 +184,8 @@ impl LargeMessages {
         let encoding = AbortOnDropHandle::new(tokio::spawn(async move {
             // A message waits for the share of its user without the turn of the address, which other users need.
             let turn_of_user = share.turn().await;
-            let turn = shared.memory.turn_of_large().await;
-            let (count, encoded) = pace.run_large(async { shared.encode(make(), &pace).await }).await?;
+            let (paced, turn) = shared.turns(&pace).await;
+            let (count, encoded) = paced.run(async { shared.encode(make(), &pace).await }).await?;
             Ok::<_, Status>((count, turn_of_user.admit(turn.admit(encoded).await).await))
         }));
         let (count, encoded) = encoding.await.map_err(|_| Status::internal("a message was not encoded"))??;
@@ -180,6 +204,19 @@ impl LargeMessages {
 }
 
 impl Shared {
+    /// Waits for the pace of the user, and then for the turn of the address, which other users need.
+    async fn turns<'a>(&'a self, pace: &'a Pace) -> (LargeTurn<'a>, TurnOfLarge<'a>) {
+        loop {
+            let paced = pace.large_turn().await;
+            if let Ok(turn) = timeout(ADDRESS_WAIT_MAX, self.memory.turn_of_large()).await {
+                return (paced, turn);
+            }
+            // The clients of this address may never read. The user needs its turn at other addresses.
+            drop(paced);
+            drop(self.memory.turn_of_large().await);
+        }
+    }
+
     /// The number of the messages, and their bytes for the client.
     async fn encode<M: Message>(&self, messages: VecDeque<M>, pace: &Arc<Pace>) -> Result<(usize, Bytes), Status> {
         let mut parts = Vec::new();
@@ -191,6 +228,22 @@ impl Shared {
         }
         Ok((parts.len(), if let [only] = &parts[..] { only.clone() } else { parts.concat().into() }))
     }
+}
+
+fn count_of(events: &WatchEvents) -> usize {
+    events.selections().iter().map(Selection::len).sum()
+}
+
+/// The size of the keys and values of a message, with `fields` further bytes for each key and for the header.
+fn bytes_of(events: &WatchEvents, fields: usize) -> usize {
+    let size = |kv: &KeyValue| fields + kv.key.len() + kv.value.len();
+    let previous = |event: &Event| event.previous.as_ref().filter(|_| events.prev_kv).map_or(0, size);
+    fields + events.iter().map(|event| size(&event.kv) + previous(event)).sum::<usize>()
+}
+
+/// The work to compress or translate a small message of this size.
+fn costly_work(bytes: usize) -> Duration {
+    MESSAGE_WORK + KIB_WORK * u32::try_from(bytes / 1024).expect("a small message")
 }
 
 /// A message as gRPC sends it.
@@ -223,7 +276,6 @@ mod tests {
     use std::time::Duration;
 
     use futures::FutureExt;
-    use tokio::time::timeout;
 
     use super::*;
 
@@ -249,6 +301,24 @@ mod tests {
         let mut unread = pin!(futures::future::join_all((0..20).map(|_| stream("slow"))));
         assert!(timeout(patience, &mut unread).await.is_err());
         timeout(patience, stream("other")).await.expect("room for another user").unwrap();
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_message_keeps_neither_turn_while_it_waits_long_for_the_other() {
+        let (paces, memory, patience) = (Paces::default(), ResponseMemory::default(), Duration::from_secs(60));
+        let mut address = Extensions::new();
+        address.insert(memory.clone());
+        let large = LargeMessages::new(&address, None, &paces);
+        large.set_user(&paces, "busy");
+        let pace = paces.of("busy");
+        let of_user = pace.large_turn().await;
+        let mut waiting = tokio::spawn(taken(large));
+        assert!(timeout(patience, &mut waiting).await.is_err());
+        let of_address = timeout(patience, memory.turn_of_large()).await.expect("the turn of the address");
+        drop(of_user);
+        drop(timeout(patience, pace.large_turn()).await.expect("the turn of the user"));
+        drop(of_address);
+        timeout(patience, waiting).await.expect("both turns").unwrap();
     }
 
     /// The time is paused, so a timeout ends only when all tasks wait.

@@ -104,7 +104,6 @@ impl Service<Request<Incoming>> for RequestRouter {
     type Future = Answer;
 
     fn call(&self, mut request: Request<Incoming>) -> Answer {
-        WakeQueue::leave();
         let routes = &*self.routes;
         let needs_authentication = self.needs_authentication();
         self.caller.mark(&mut request, needs_authentication);
@@ -327,6 +326,13 @@ impl ResponseBody {
             return Poll::Ready(Some(refusal(&self.content)));
         }
         Poll::Ready(Some(frame.map(|frame| frame.map_data(|bytes| Sending::new(bytes, part)))))
+    }
+}
+
+impl Drop for ResponseBody {
+    fn drop(&mut self) {
+        // The task of an HTTP/1 connection can serve another user next.
+        WakeQueue::leave();
     }
 }
 

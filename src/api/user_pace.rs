@@ -60,6 +60,12 @@ pub struct Pace {
     has_name: bool,
 }
 
+/// The right of a user to encode one large message.
+pub(crate) struct LargeTurn<'a> {
+    pace: &'a Pace,
+    _only: Option<SemaphorePermit<'a>>,
+}
+
 /// The way in which one poll of a future runs. Each way waits for a pause that is due.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Step {
@@ -123,14 +129,16 @@ impl Pace {
     /// Runs the encoding of a large message. Those of a user run one at a time. All their time counts as work, because they wait for other
     /// threads.
     pub(crate) async fn run_large<T>(&self, encoding: impl Future<Output = T>) -> T {
-        let _only = self.large.acquire().await;
+        self.large_turn().await.run(encoding).await
+    }
+
+    /// Waits for the earlier large messages of the user, and then for a pause that is due.
+    pub(crate) async fn large_turn(&self) -> LargeTurn<'_> {
+        let only = self.large.acquire().await.ok();
         if self.pause_due().is_some() {
             drop(self.turn().await);
         }
-        let begun = Instant::now();
-        let encoded = encoding.await;
-        self.count(begun, Instant::now());
-        encoded
+        LargeTurn { pace: self, _only: only }
     }
 
     /// Waits for a pause that is due, and counts work that follows where it cannot be measured.
@@ -223,6 +231,16 @@ impl Pace {
             self.work.lock().0 = Duration::ZERO;
         }
         turn
+    }
+}
+
+impl LargeTurn<'_> {
+    /// Runs the encoding, and counts all its time as work.
+    pub(crate) async fn run<T>(self, encoding: impl Future<Output = T>) -> T {
+        let begun = Instant::now();
+        let encoded = encoding.await;
+        self.pace.count(begun, Instant::now());
+        encoded
     }
 }
 

@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use pin_project_lite::pin_project;
 
 /// Maximum number of woken tasks of one user that the runtime has at a time.
-const TURNS_MAX: usize = 32;
+const TURNS_MAX: usize = 16;
 
 tokio::task_local! {
     /// The task that runs.
@@ -69,7 +69,7 @@ impl WakeQueue {
         _ = CURRENT.try_with(|task| task.place.lock().queue = Some(Arc::clone(self)));
     }
 
-    /// Lets the running task leave its queue. The task of an HTTP/1 connection can serve another user next.
+    /// Lets the running task leave its queue.
     pub(crate) fn leave() {
         _ = CURRENT.try_with(|task| task.place.lock().queue = None);
     }

@@ -92,7 +92,7 @@ impl Proposal {
     #[must_use]
     pub fn is_release(encoded: &[u8], is_release: impl FnOnce(&[u8]) -> bool) -> bool {
         match command_of(encoded).and_then(<[u8]>::split_first) {
-            Some((&(LEASE_REVOKE | LEASE_EXPIRE | LEASE_CHECKPOINT), _)) => true,
+            Some((&(LEASE_REVOKE | LEASE_EXPIRE | LEASE_CHECKPOINT | LEASE_SHORTEN), _)) => true,
             Some((&RECIPE, rest)) => rest.get(LENGTH_BYTES..).is_some_and(is_release),
             Some(_) | None => false,
         }
@@ -121,6 +121,7 @@ const LEASE_CHECKPOINT: u8 = 7;
 const RECIPE: u8 = 8;
 const LEASE_EXPIRE: u8 = 11;
 const GUARDED: u8 = 12;
+const LEASE_SHORTEN: u8 = 15;
 
 wire! { Command:
     1 put => Put(put),
@@ -136,6 +137,7 @@ wire! { Command:
     GUARDED guards command: unguarded => Guarded { guards, command },
     13 id ttl => LeaseTtl { id, ttl },
     14 id ttl => LeaseGrant { id, ttl, is_chosen: true },
+    LEASE_SHORTEN id remaining owner => LeaseShorten { id, remaining, owner },
     20 change => Alarm(change),
     21 target: downgrade => Downgrade { target },
     22 change => SetQuota(change),

@@ -163,6 +163,11 @@ fn proposal() -> impl Strategy<Value = Proposal> {
             stay: LeaseId::new(stay),
             owner
         }),
+        (any::<[i64; 2]>(), "[a-z]{0,4}").prop_map(|([id, remaining], owner)| Command::LeaseShorten {
+            id: LeaseId::new(id),
+            remaining,
+            owner
+        }),
         vec(checkpoint, 0..5).prop_map(Command::LeaseCheckpoint),
         bytes().prop_map(Command::Recipe),
         alarm_change().prop_map(Command::Alarm),

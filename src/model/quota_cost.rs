@@ -46,6 +46,7 @@ impl Command {
             | Self::LeaseRevoke { .. }
             | Self::LeaseExpire { .. }
             | Self::LeaseCheckpoint(_)
+            | Self::LeaseShorten { .. }
             | Self::Recipe(_)
             | Self::Alarm(_)
             | Self::Downgrade { .. }

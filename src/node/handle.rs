@@ -416,7 +416,7 @@ impl Handle {
             if is_short {
                 self.context().proposer.propose(identity, command).await
             } else {
-                Box::pin(self.propose_long(identity, command)).await
+                in_own_task(Box::pin(self.clone().propose_long(identity, command))).await
             }
         };
         for _ in 1..ATTEMPTS_MAX {
@@ -429,8 +429,8 @@ impl Handle {
         propose(identity, command).await
     }
 
-    /// Proposes a long write when it is the turn of its user.
-    async fn propose_long(&self, identity: Identity, command: Command) -> Result<(Revision, Outcome), Error> {
+    /// Proposes a long write when it is the turn of its user. It waits for a shared permit, so it needs [its own task](in_own_task).
+    async fn propose_long(self, identity: Identity, command: Command) -> Result<(Revision, Outcome), Error> {
         let turn = async {
             let turn = self.inner.long_writes.acquire(&identity.user).await;
             if !self.is_root(&identity) {

@@ -207,6 +207,8 @@ mod tests {
         put("d").await;
         assert_eq!(handle.context().reader.range(&RangeRequest::new(KeyRange::prefix("".into()))).unwrap().count, 4);
         drop(turn);
+        let next = timeout(Duration::from_secs(60), handle.inner().long_writes.acquire("")).await;
+        drop(next.expect("a write that nobody polls keeps no turn"));
         assert_eq!(long.await.unwrap().deleted, 4);
         drop(handle);
         node.stop().await.unwrap();

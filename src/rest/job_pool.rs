@@ -7,6 +7,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use node::in_own_task;
 use parking_lot::Mutex;
 use recipes::names::Namespace;
 use tokio::sync::Semaphore;
@@ -52,18 +53,21 @@ impl JobPool {
         namespace: &Namespace,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, Problem> {
-        let late = |_| Problem::new(Kind::DeadlineExceeded, "the check took too long");
         let (own, all) = (self.turn_of(namespace)?, Arc::clone(&self.at_work));
-        let turn = timeout(TIME_MAX, async { (own.acquire_owned().await, all.acquire_owned().await) });
-        let turn = turn.await.map_err(late)?;
-        let working = spawn_blocking(move || {
-            let done = work();
-            // The job continues when its client disconnects, so it keeps its turn until it ends.
-            drop(turn);
-            done
-        });
-        let failed = |_| Problem::new(Kind::Internal, "the check ended early");
-        timeout(TIME_MAX, working).await.map_err(late)?.map_err(failed)
+        in_own_task(async move {
+            let late = |_| Problem::new(Kind::DeadlineExceeded, "the check took too long");
+            let turn = timeout(TIME_MAX, async { (own.acquire_owned().await, all.acquire_owned().await) });
+            let turn = turn.await.map_err(late)?;
+            let working = spawn_blocking(move || {
+                let done = work();
+                // The job continues when its client disconnects, so it keeps its turn until it ends.
+                drop(turn);
+                done
+            });
+            let failed = |_| Problem::new(Kind::Internal, "the check ended early");
+            timeout(TIME_MAX, working).await.map_err(late)?.map_err(failed)
+        })
+        .await
     }
 
     fn turn_of(&self, namespace: &Namespace) -> Result<Arc<Semaphore>, Problem> {
@@ -86,6 +90,17 @@ mod tests {
 
     fn namespace(name: &str) -> Namespace {
         Namespace::parse(name).unwrap()
+    }
+
+    #[tokio::test]
+    async fn a_request_that_nobody_polls_keeps_no_turn() {
+        let (jobs, own) = (JobPool::default(), namespace("own"));
+        let all = jobs.at_work.acquire_many(u32::try_from(AT_WORK_MAX).unwrap()).await.unwrap();
+        let mut unpolled = Box::pin(jobs.run(&own, || ()));
+        assert!(futures::FutureExt::now_or_never(&mut unpolled).is_none());
+        drop(all);
+        jobs.run(&own, || ()).await.unwrap();
+        unpolled.await.unwrap();
     }
 
     #[tokio::test]

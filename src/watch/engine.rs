@@ -29,6 +29,7 @@ use crate::queue::StreamQueue;
 use crate::recent_changes::{CHANGES_MAX, RecentChanges, size_of_change};
 use crate::scan_queue::ScanQueue;
 use crate::scanned_memory::{ScannedMemory, ScanningStream};
+use crate::serve_queue::ServeQueue;
 use crate::slab::{Key, Slab};
 use crate::watcher::{Position, Stream, Watcher};
 
@@ -72,7 +73,7 @@ pub(crate) struct Engine {
     /// Streams that woke the hub and were not visited yet.
     to_visit: VecDeque<Arc<StreamQueue>>,
     /// Streams with watchers that are behind. Their queues had space for a message at the last check.
-    served: VecDeque<Key<Stream>>,
+    served: ServeQueue,
     /// Watchers that wait for a scan of the history.
     remote: ScanQueue,
     scanned_memory: ScannedMemory,
@@ -97,7 +98,7 @@ impl Engine {
             known,
             missed_max: MISSED_MAX,
             to_visit: VecDeque::new(),
-            served: VecDeque::new(),
+            served: ServeQueue::default(),
             remote: ScanQueue::default(),
             scanned_memory: ScannedMemory::default(),
             asking: Vec::new(),

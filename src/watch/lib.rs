@@ -28,6 +28,7 @@ mod request;
 mod scan;
 mod scan_queue;
 mod scanned_memory;
+mod serve_queue;
 mod slab;
 mod stream;
 mod watcher;

@@ -1,6 +1,6 @@
 //! The Cluster service: lists and changes the members.
 
-use model::{MemberId, Revision};
+use model::{Identity, MemberId, Revision};
 use node::{Member, MemberChange};
 use proto::etcdserverpb as pb;
 use tonic::{Request, Status};
@@ -21,7 +21,8 @@ impl Cluster {
         Self { context }
     }
 
-    async fn change(&self, change: MemberChange) -> Result<Vec<pb::Member>, Status> {
+    async fn change(&self, caller: &Identity, change: MemberChange) -> Result<Vec<pb::Member>, Status> {
+        self.context.handle().auth().confirm_root(caller).await.map_err(status)?;
         let changed = self.context.handle().cluster().change_members(change).await;
         changed.map(members).map_err(members_status)
     }
@@ -57,9 +58,10 @@ impl pb::cluster_server::Cluster for Cluster {
     }
 
     async fn member_add(&self, request: Request<pb::MemberAddRequest>) -> Answer<pb::MemberAddResponse> {
-        let answered = self.context.answer(Method::MemberAdd, request, async |_, request| {
+        let answered = self.context.answer(Method::MemberAdd, request, async |caller, request| {
             let pb::MemberAddRequest { peer_ur_ls, is_learner } = request;
             check_peer_urls(&peer_ur_ls)?;
+            self.context.handle().auth().confirm_root(&caller).await.map_err(status)?;
             let added = self.context.handle().cluster().add_member(peer_ur_ls, is_learner).await;
             let (id, all) = added.map_err(members_status)?;
             let all = members(all);
@@ -70,26 +72,26 @@ impl pb::cluster_server::Cluster for Cluster {
     }
 
     async fn member_remove(&self, request: Request<pb::MemberRemoveRequest>) -> Answer<pb::MemberRemoveResponse> {
-        let answered = self.context.answer(Method::MemberRemove, request, async |_, request| {
-            let members = self.change(MemberChange::Remove(MemberId::new(request.id))).await?;
+        let answered = self.context.answer(Method::MemberRemove, request, async |caller, request| {
+            let members = self.change(&caller, MemberChange::Remove(MemberId::new(request.id))).await?;
             Ok(pb::MemberRemoveResponse { header: self.header(), members })
         });
         answered.await
     }
 
     async fn member_update(&self, request: Request<pb::MemberUpdateRequest>) -> Answer<pb::MemberUpdateResponse> {
-        let answered = self.context.answer(Method::MemberUpdate, request, async |_, request| {
+        let answered = self.context.answer(Method::MemberUpdate, request, async |caller, request| {
             let pb::MemberUpdateRequest { id, peer_ur_ls } = request;
             check_peer_urls(&peer_ur_ls)?;
             let change = MemberChange::Update { id: MemberId::new(id), peer_urls: peer_ur_ls };
-            Ok(pb::MemberUpdateResponse { header: self.header(), members: self.change(change).await? })
+            Ok(pb::MemberUpdateResponse { header: self.header(), members: self.change(&caller, change).await? })
         });
         answered.await
     }
 
     async fn member_promote(&self, request: Request<pb::MemberPromoteRequest>) -> Answer<pb::MemberPromoteResponse> {
-        let answered = self.context.answer(Method::MemberPromote, request, async |_, request| {
-            let members = self.change(MemberChange::Promote(MemberId::new(request.id))).await?;
+        let answered = self.context.answer(Method::MemberPromote, request, async |caller, request| {
+            let members = self.change(&caller, MemberChange::Promote(MemberId::new(request.id))).await?;
             Ok(pb::MemberPromoteResponse { header: self.header(), members })
         });
         answered.await

@@ -19,8 +19,10 @@ pub(crate) trait Conversation: Send + 'static {
     /// The type of an answer.
     type Answer: Message + 'static;
 
-    /// Whether small answers that are costly to send keep the pace of their user. One write can cause thousands.
-    const IS_PACED: bool = true;
+    /// Whether a small answer still has to wait for the pace of its user. One write can cause thousands.
+    fn is_paced(_answer: &Self::Answer) -> bool {
+        true
+    }
 
     /// The next answer; `None` at the end. It is not called again after the end or an error.
     fn next(&mut self, call: &StreamCall) -> impl Future<Output = Result<Option<Self::Answer>, Status>> + Send;
@@ -66,7 +68,7 @@ fn stream<C: Conversation>(
                     }
                 }
                 Ok(Some(answer)) => {
-                    if C::IS_PACED && large.is_small_paced(has_waited) {
+                    if C::is_paced(&answer) && large.is_small_paced(has_waited) {
                         Box::pin(large.pace_small(answer.encoded_len())).await;
                     }
                     call.sent();

@@ -40,7 +40,9 @@ impl Conversation for KeepAlives {
     type Answer = pb::LeaseKeepAliveResponse;
 
     // A renewal must not wait behind events.
-    const IS_PACED: bool = false;
+    fn is_paced(_: &Self::Answer) -> bool {
+        false
+    }
 
     async fn next(&mut self, call: &StreamCall) -> Result<Option<pb::LeaseKeepAliveResponse>, Status> {
         let request = tokio::select! {

@@ -161,7 +161,8 @@ impl pb::maintenance_server::Maintenance for Maintenance {
     }
 
     async fn move_leader(&self, request: Request<pb::MoveLeaderRequest>) -> Answer<pb::MoveLeaderResponse> {
-        let answered = self.context.answer(Method::MoveLeader, request, async |_, request| {
+        let answered = self.context.answer(Method::MoveLeader, request, async |caller, request| {
+            self.context.handle().auth().confirm_root(&caller).await.map_err(status)?;
             let target = MemberId::new(request.target_id);
             self.context.handle().cluster().move_leader(target).await.map_err(transfer_status)?;
             Ok(pb::MoveLeaderResponse { header: None })

@@ -168,6 +168,11 @@ struct Session {
 impl Conversation for Session {
     type Answer = pb::WatchResponse;
 
+    /// Events wait before their response is built, because until then all streams share one copy.
+    fn is_paced(answer: &pb::WatchResponse) -> bool {
+        answer.events.is_empty()
+    }
+
     async fn next(&mut self, call: &StreamCall) -> Result<Option<pb::WatchResponse>, Status> {
         if let Some(piece) = self.pieces.pop_front() {
             return Ok(Some(piece));
@@ -206,6 +211,9 @@ impl Conversation for Session {
                 if self.large.are_large(events) {
                     Box::pin(self.send_large(events.clone(), call)).await?;
                     continue;
+                }
+                if let Some(work) = self.large.work_of(events, self.burst_left == BURST_MAX - 1) {
+                    Box::pin(self.large.pace(work)).await;
                 }
             }
             return Ok(Some(self.response(message)));

@@ -19,7 +19,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, timeout_at};
 
 use crate::handle::Handle;
-use crate::propose::admission::{Admitted, ProposalKind};
+use crate::propose::admission::ProposalKind;
 use crate::propose::forward::{Forward, Forwarded};
 use crate::propose::submissions::Submission;
 use crate::types::{Answer, Command, Outcome, ProposeResult, TypeConfig, model_log_id};
@@ -122,10 +122,10 @@ impl Handle {
         payload: Bytes,
         deadline: Instant,
     ) -> Result<Committed, ProposeError> {
-        let _place: Admitted = self.admission.admit(payload.len(), ProposalKind::of(&payload))?;
+        let place = self.admission.admit(payload.len(), ProposalKind::of(&payload))?;
         let id = model::Proposal::id_of(&payload).ok_or(ProposeError::NotProposed)?;
         let term = self.term().get();
-        let mut waiting = self.applied.pending.register(id);
+        let mut waiting = self.applied.pending.register(id, place);
         let (answer, forwarded) = oneshot::channel();
         let forward = Forward { leader, payload, deadline, answer };
         self.forwards.try_send(forward).map_err(|refused| match refused {

@@ -15,6 +15,7 @@ use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use crate::ProposeError;
+use crate::propose::admission::Admitted;
 use crate::types::ProposeResult;
 
 /// Proposals by id. Clones are cheap and share all state.
@@ -42,6 +43,8 @@ struct Wait {
     answer: oneshot::Sender<ProposeResult>,
     /// The index of its entry, once the leader has reported it.
     index: Option<u64>,
+    /// Its place, which is freed when the entry is applied. The proposer's task may run much later.
+    _place: Admitted,
 }
 
 /// A proposal whose reply is awaited, until it is dropped.
@@ -54,9 +57,9 @@ pub(crate) struct Waiting {
 
 impl Pending {
     /// Registers the proposal with this id, which must be unique among this member's proposals.
-    pub(crate) fn register(&self, id: u64) -> Waiting {
+    pub(crate) fn register(&self, id: u64, place: Admitted) -> Waiting {
         let (sender, answer) = oneshot::channel();
-        let wait = Wait { answer: sender, index: None };
+        let wait = Wait { answer: sender, index: None, _place: place };
         if self.shared.waiting.lock().by_id.insert(id, wait).is_none() {
             self.shared.count.fetch_add(1, Ordering::Release);
         }
@@ -117,5 +120,21 @@ impl Waiting {
 impl Drop for Waiting {
     fn drop(&mut self) {
         drop(self.pending.remove(self.id));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::propose::admission::{Admission, ProposalKind};
+
+    #[test]
+    fn a_place_is_free_before_the_proposer_reads_its_reply() {
+        let (admission, pending) = (Admission::new(1, 1_000), Pending::default());
+        let admit = || admission.admit(1, ProposalKind::Ordinary);
+        let _waiting = pending.register(7, admit().unwrap());
+        assert!(admit().is_err());
+        let _answer = pending.remove(7).unwrap();
+        assert!(admit().is_ok());
     }
 }

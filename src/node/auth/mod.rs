@@ -22,7 +22,7 @@ use tokio::time::timeout;
 
 use crate::auth::authentication::Tokens;
 use crate::auth::passwords::LoginPriority;
-use crate::error::Error;
+use crate::error::{Error, Unavailable};
 use crate::sub_handles::AccessControl;
 
 /// Maximum number of attempts of a login or a write while users or roles change.
@@ -73,6 +73,18 @@ impl AccessControl<'_> {
         }
         self.catch_up().await;
         check()
+    }
+
+    /// Catches up, and then refuses every identity except root. An operation needs this if it changes the cluster and the log does not check
+    /// its caller. While authentication is off, a member that cannot catch up refuses nobody, so that the operation reports its own error.
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::permit_root`]; [`Unavailable::NoLeader`] if authentication is on and this member cannot catch up.
+    pub async fn confirm_root(self, identity: &Identity) -> Result<(), Error> {
+        let is_current = self.catch_up().await;
+        self.permit_root(identity)?;
+        if is_current || !self.is_enabled() { Ok(()) } else { Err(Unavailable::NoLeader.into()) }
     }
 
     /// Waits for all acknowledged changes. Returns false if it gives up, as it does without a quorum.
@@ -208,9 +220,17 @@ impl AccessControl<'_> {
         self.permit_renewal_by(&self.current(), identity, lease)
     }
 
-    /// Whether a client could end a lease with the users and roles that [`Self::if_enabled`] returned earlier.
-    pub(crate) fn could_end(self, earlier: Option<Arc<Auth>>, identity: &Identity, lease: LeaseId) -> bool {
-        earlier.is_none_or(|auth| self.permit_renewal_by(&auth, identity, lease).is_ok())
+    /// Whether a client could end a lease by its claim, with the users and roles that [`Self::if_enabled`] returned earlier. Unless the
+    /// claim `is_new`, the client must own the lease: the owner can attach keys later that other clients may not delete.
+    pub(crate) fn could_end(
+        self,
+        earlier: Option<Arc<Auth>>,
+        identity: &Identity,
+        lease: LeaseId,
+        is_new: bool,
+    ) -> bool {
+        let is_owner = || self.handle.leases().info(lease).is_some_and(|info| identity.owns(&info.owner));
+        earlier.is_none_or(|auth| (is_new || is_owner()) && self.permit_renewal_by(&auth, identity, lease).is_ok())
     }
 
     fn permit_renewal_by(self, auth: &Auth, identity: &Identity, lease: LeaseId) -> Result<(), Rejection> {
@@ -307,7 +327,7 @@ impl AccessControl<'_> {
     ///
     /// # Errors
     ///
-    /// [`Error::PasswordTooLong`]; [`Unavailable`](crate::Unavailable::TooManyRequests).
+    /// [`Error::PasswordTooLong`]; [`Unavailable::TooManyRequests`].
     pub async fn hash_password(self, password: String) -> Result<Bytes, Error> {
         self.handle.inner().authentication.passwords.hash(password).await
     }

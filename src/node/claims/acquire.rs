@@ -75,11 +75,11 @@ impl Locks<'_> {
         // From before the proposal, because the client can lose its rights before it gets the outcome.
         let auth = self.handle.auth().if_enabled();
         let (decision, guard) = self.decide(identity.clone(), proposal).await?;
-        let mut claim = match decision {
+        let (mut claim, is_new) = match decision {
             Decision::Final(outcome) => return Ok(guard.keep(outcome)),
-            Decision::Queued(claim) => claim,
+            Decision::Queued { claim, is_new } => (claim, is_new),
         };
-        let could_end_session = self.handle.auth().could_end(auth, &identity, claim.lease);
+        let could_end_session = self.handle.auth().could_end(auth, &identity, claim.lease, is_new);
         let mut permission = self.handle.auth().watch_permission(&identity);
         if !wait.is_zero() {
             let mut watched = self.watch_claim(&identity, &claim, NotifyOn::Decision).await?;
@@ -104,7 +104,18 @@ impl Locks<'_> {
         }
         let (identity, extent) = (permission.identity().clone(), GiveUpExtent::IfWaiting(claim.places.clone()));
         let give_up = GiveUp { record: claim.record.clone(), token: Some(claim.token), extent };
-        match self.handle.run(identity.clone(), give_up).await?.1 {
+        let leave = || {
+            Box::pin(async {
+                let (_, outcome) = self.handle.run(identity.clone(), give_up).await?;
+                if !matches!(outcome, GiveUpOutcome::Stays { .. }) {
+                    self.handle.forget_request(&identity, claim.revision).await?;
+                }
+                Ok::<_, Error>(outcome)
+            })
+        };
+        // Many waits can have the same deadline.
+        let left = self.handle.inner().give_ups.in_turn(identity.user.clone(), leave).await;
+        match left.ok_or(Error::TooManyRequests)?? {
             // Granted at the last moment, or while this member was behind. Another request may have returned that to its client.
             GiveUpOutcome::Stays { .. } => match permission.check(rights_to(&claim)) {
                 Ok(()) => {
@@ -116,7 +127,6 @@ impl Locks<'_> {
                 }
             },
             GiveUpOutcome::Gone { .. } | GiveUpOutcome::NotHeld | GiveUpOutcome::Stale { .. } => {
-                self.handle.forget_request(&identity).await?;
                 Ok(guard.keep(ClaimOutcome::Busy { holder: claim.holder }))
             }
         }
@@ -163,7 +173,7 @@ impl Locks<'_> {
 /// Decision of the state machine about a claim.
 enum Decision {
     Final(ClaimOutcome),
-    Queued(Claim),
+    Queued { claim: Claim, is_new: bool },
 }
 
 impl Decision {
@@ -172,7 +182,7 @@ impl Decision {
         Self::Final(match outcome {
             Decided::Claimed { claim: claimed, is_new } => match claim(claimed) {
                 claim if claim.is_held() => ClaimOutcome::Held { claim, was_held: !is_new },
-                claim => return Self::Queued(claim),
+                claim => return Self::Queued { claim, is_new },
             },
             Decided::Busy { holder } => ClaimOutcome::Busy { holder },
             Decided::QueueFull { holder } => ClaimOutcome::QueueFull { holder },

@@ -1,4 +1,4 @@
-//! Turns for giving up the claims and sessions of clients that have hung up.
+//! Turns for giving up the claims and sessions of clients that have hung up, stopped waiting or lost their rights.
 //!
 //! One closed connection can leave thousands of claims, and each needs a write. Together they would fill the queue of the log. Then other
 //! clients would wait, and the member would refuse the last of these writes.

@@ -112,7 +112,9 @@ impl Locks<'_> {
     ) -> Result<Option<Claim>, Error> {
         self.handle.confirm_reads().await?;
         let mut permission = self.handle.auth().watch_permission(identity);
-        // The member ends the claim of an owner that loses its rights. A client that never had them only looks.
+        // The member ends the claim of an owner that loses its rights. A client that never had them only looks. A claim that is newer
+        // than this check can belong to another client's session with the same id.
+        let since = self.handle.revision();
         let is_own =
             self.handle.leases().info(lease).is_some_and(|info| !info.owner.is_empty() && identity.owns(&info.owner))
                 && self.handle.auth().permit_renewal(identity, lease).is_ok();
@@ -123,15 +125,11 @@ impl Locks<'_> {
                 auth.present_rights(identity).and_then(|rights| rights.may_have_place(prefix, &key)).is_ok();
             drop(auth);
             if is_own && has_place {
-                return Box::pin(self.handle.elections().wait_for_turn(
-                    &mut permission,
-                    true,
-                    prefix,
-                    lease,
-                    self.handle.revision(),
-                    wait,
-                ))
-                .await;
+                let read = RangeRequest { serializable: true, ..RangeRequest::new(KeyRange::Single(key)) };
+                let found = self.handle.range(&Identity::cluster(), read).await?.kvs.pop();
+                let own = found.map(|kv| kv.create_revision).filter(|created| *created <= since);
+                let wait = self.handle.elections().wait_for_turn(&mut permission, own, prefix, lease, since, wait);
+                return Box::pin(wait).await;
             }
             let wait =
                 Box::pin(self.handle.elections().wait_to_lead(identity, prefix, lease, self.handle.revision(), wait));
@@ -145,7 +143,7 @@ impl Locks<'_> {
         drop(auth);
         let news = news(&mut watched, known, deadline);
         let state = if is_own && has_place && !claim.is_held() {
-            self.wait_in_line(&mut permission, true, &claim, news).await?
+            self.wait_in_line(&mut permission, claim.token <= since, &claim, news).await?
         } else {
             let may_read = |rights: &Rights| rights.may_with_key(Right::Read, &claim.record);
             permission.during(may_read, self.handle.sessions().while_renewing(identity, lease, news)).await?
@@ -197,12 +195,15 @@ impl Locks<'_> {
             return;
         }
         let (member, identity) = (self.handle.clone(), identity.clone());
-        let (record, token) = (claim.record.clone(), claim.token);
+        let (record, token, executed) = (claim.record.clone(), claim.token, claim.revision);
         // In a separate task, because the client can hang up now.
         let given_back = tokio::spawn(async move {
             let give_up = GiveUp { record, token: Some(token), extent: GiveUpExtent::Whole };
-            member.plain().run(Identity::cluster(), give_up).await?;
-            member.forget_request(&identity).await
+            let run = || async {
+                member.plain().run(Identity::cluster(), give_up).await?;
+                member.forget_request(&identity, executed).await
+            };
+            member.inner().give_ups.in_turn(identity.user.clone(), run).await.unwrap_or(Err(Error::TooManyRequests))
         });
         if let Ok(Err(error)) = given_back.await {
             tracing::warn!(%error, "a client that has lost the right to a claim keeps it until the session ends");

@@ -9,8 +9,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use consensus::beside_other_tasks;
 use model::{Identity, KeyRange, KeyValue, LeaseId, RangeRequest, Revision};
-use recipes::sync::{FillVacancy, Nominate, NominateOutcome, Rank, Ranking, StepDown};
-use recipes::{ClaimStatus, GiveUpExtent, contender_key};
+use recipes::sync::{FillVacancy, Nominate, NominateOutcome, Rank, Ranking};
+use recipes::{ClaimStatus, GiveUp, GiveUpExtent, contender_key};
 use tokio::time::Instant;
 
 use crate::claims::claim_guard::GiveBack;
@@ -47,14 +47,11 @@ impl Elections<'_> {
         if claim.is_held() {
             return Ok(place.keep(ClaimOutcome::Held { claim, was_held: !is_new }));
         }
-        let could_end_session = self.handle.auth().could_end(auth, &identity, claim.lease);
+        let own = self.handle.auth().could_end(auth, &identity, claim.lease, is_new).then_some(claim.token);
         let mut permission = self.handle.auth().watch_permission(&identity);
         while !claim.is_held() && Instant::now() < deadline {
             let left = deadline.saturating_duration_since(Instant::now());
-            match self
-                .wait_for_turn(&mut permission, could_end_session, &prefix, claim.lease, claim.revision, left)
-                .await?
-            {
+            match self.wait_for_turn(&mut permission, own, &prefix, claim.lease, claim.revision, left).await? {
                 None => return Ok(place.keep(ClaimOutcome::Lost)),
                 Some(now) => claim = now,
             }
@@ -87,11 +84,12 @@ impl Elections<'_> {
     }
 
     /// Waits as [`Self::wait_to_lead`] does, for the owner of the candidacy, and renews its session. If the client loses the right to the
-    /// candidacy meanwhile, the request is refused and the candidacy ends, under the same conditions as a claim on a lock.
+    /// candidacy meanwhile, the request is refused and the candidacy ends, under the same conditions as a claim on a lock. `own` is
+    /// the create revision of the candidacy, if the client could end its session. No other candidacy ends.
     pub(crate) async fn wait_for_turn(
         self,
         permission: &mut PermissionWatch,
-        could_end_session: bool,
+        own: Option<Revision>,
         prefix: &Bytes,
         lease: LeaseId,
         since: Revision,
@@ -102,13 +100,21 @@ impl Elections<'_> {
         let wait = self.handle.sessions().while_renewing(&identity, lease, wait);
         match permission.during(|rights| rights.may_have_place(prefix, &key), wait).await {
             Ok(waited) => waited,
-            Err(rejection) if !could_end_session || self.handle.auth().has_merely_expired(&identity) => {
+            Err(rejection) if own.is_none() || self.handle.auth().has_merely_expired(&identity) => {
                 Err(rejection.into())
             }
             Err(rejection) => {
-                let step_down = StepDown { prefix: prefix.clone(), lease, term: None, successor: None };
+                let give_up = GiveUp { record: key.clone(), token: own, extent: GiveUpExtent::Whole };
+                let (fill, user) = (FillVacancy { prefix: prefix.clone() }, identity.user.clone());
                 let member = self.handle.plain();
-                let ended = tokio::spawn(async move { member.run(Identity::cluster(), step_down).await });
+                let ended = tokio::spawn(async move {
+                    let run = || async {
+                        member.run(Identity::cluster(), give_up).await?;
+                        // The candidate can have become the leader meanwhile.
+                        member.run(Identity::cluster(), fill).await.map(drop)
+                    };
+                    member.inner().give_ups.in_turn(user, run).await.unwrap_or(Err(Error::TooManyRequests))
+                });
                 if let Ok(Err(error)) = ended.await {
                     tracing::warn!(%error, "a client that has lost the right to its candidacy keeps it until the session ends");
                 }

@@ -5,7 +5,7 @@
 
 use bytes::Bytes;
 use model::{Identity, LeaseId, Revision};
-use recipes::{Command, Idempotent, IdempotentOutcome, Outcome, Release};
+use recipes::{Command, GiveUp, GiveUpExtent, Idempotent, IdempotentOutcome, Outcome};
 use sha2::{Digest, Sha256};
 
 use crate::error::Error;
@@ -84,12 +84,13 @@ impl Handle {
         }
     }
 
-    /// Deletes the answer of this handle's request, because its effect was given up and the request was refused.
-    pub(crate) async fn forget_request(&self, identity: &Identity) -> Result<(), Error> {
+    /// Deletes the answer of this handle's request, because its effect was given up and the request was refused. The request was
+    /// executed at the revision `executed`. A later answer stays, because it can belong to a new user with the same name.
+    pub(crate) async fn forget_request(&self, identity: &Identity, executed: Revision) -> Result<(), Error> {
         let Some(request) = self.request() else { return Ok(()) };
-        // Only this key: a client can have written a value there that lists the answers of others.
-        let release = Release { key: request.record(identity), token: None };
-        self.plain().run(Identity::cluster(), release).await.map(drop)
+        let extent = GiveUpExtent::IfUnchangedSince(executed);
+        let give_up = GiveUp { record: request.record(identity), token: None, extent };
+        self.plain().run(Identity::cluster(), give_up).await.map(drop)
     }
 }
 
@@ -128,8 +129,27 @@ mod tests {
             let value = r#"{"keys":["/ns/_requests/other"]}"#.into();
             handle.put(user(), model::PutRequest { key, value, lease, ..Default::default() }).await.unwrap();
         }
-        handle.forget_request(&user()).await.unwrap();
+        handle.forget_request(&user(), handle.revision()).await.unwrap();
         assert_eq!(handle.leases().keys(lease), [other]);
+        drop(handle);
+        node.stop().await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn a_request_does_not_delete_a_later_answer() {
+        let directory = tempfile::tempdir().unwrap();
+        let node = crate::testing::start(directory.path().join("a")).await;
+        let (request, user) = (RequestKey::new("/ns/_requests/".into(), "a".to_owned(), [7; 16]), Identity::default);
+        let key = request.record(&user());
+        let handle = node.handle().for_request(request);
+        let lease = handle.leases().grant(user(), LeaseId::NONE, 60).await.unwrap().1;
+        let put = || model::PutRequest { key: key.clone(), lease, ..Default::default() };
+        let first = handle.put(user(), put()).await.unwrap().revision;
+        let second = handle.put(user(), put()).await.unwrap().revision;
+        for (executed, left) in [(first, 1), (second, 0)] {
+            handle.forget_request(&user(), executed).await.unwrap();
+            assert_eq!(handle.leases().keys(lease).len(), left);
+        }
         drop(handle);
         node.stop().await.unwrap();
     }

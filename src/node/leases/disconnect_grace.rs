@@ -5,7 +5,7 @@
 //! there, and renew the session once. A stream does neither after its client has lost the right to renew the session, and it no longer
 //! counts as open.
 
-use model::{Command, Identity, LeaseCheckpoint, LeaseId, Rejection};
+use model::{Command, Identity, LeaseId, Rejection};
 
 use crate::error::Error;
 use crate::handle::Handle;
@@ -46,7 +46,7 @@ impl Sessions<'_> {
             self.handle.auth().permit_renewal(identity, lease)?;
         }
         let command = if seconds > 0 {
-            Command::LeaseCheckpoint(vec![LeaseCheckpoint { id: lease, remaining: seconds }])
+            Command::LeaseShorten { id: lease, remaining: seconds, owner }
         } else {
             Command::LeaseExpire { id: lease, stay: self.handle.leases().new_id(), owner }
         };

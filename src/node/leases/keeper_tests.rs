@@ -40,6 +40,33 @@ async fn k33_a_clock_that_jumps_by_days_ends_no_lease_and_keeps_none() {
 }
 
 #[tokio::test]
+async fn a_claim_whose_wait_is_over_leaves_in_a_turn_of_its_user() {
+    let directory = tempfile::tempdir().unwrap();
+    let node = testing::start(directory.path().join("a")).await;
+    let handle = node.handle();
+    let grant = async || handle.leases().grant(Identity::default(), LeaseId::NONE, 3600).await.unwrap().1;
+    let request = |lease| crate::ClaimRequest::mutex("l/".into(), crate::SessionRequest::Existing(lease));
+    handle.locks().claim(Identity::default(), request(grant().await)).await.unwrap();
+    let mut busy = JoinSet::new();
+    for _ in 0..1000 {
+        let handle = handle.clone();
+        busy.spawn(async move { handle.inner().give_ups.in_turn(String::new(), pending::<()>).await });
+    }
+    let (member, lease) = (handle.clone(), grant().await);
+    let short = crate::ClaimRequest { wait: Duration::from_nanos(1), keep_place: false, ..request(lease) };
+    let waiting = tokio::spawn(async move { member.locks().claim(Identity::default(), short).await });
+    // Without a turn, the claim would leave during these writes.
+    for _ in 0..100 {
+        grant().await;
+    }
+    assert!(!waiting.is_finished());
+    busy.shutdown().await;
+    assert!(matches!(waiting.await.unwrap(), Ok(crate::ClaimOutcome::Busy { .. })));
+    drop(handle);
+    node.stop().await.unwrap();
+}
+
+#[tokio::test]
 async fn the_session_of_a_closed_stream_ends_in_a_turn_of_its_user() {
     let directory = tempfile::tempdir().unwrap();
     let node = testing::start(directory.path().join("a")).await;

@@ -41,9 +41,8 @@ impl Namespaces<'_> {
         after: String,
         limit: usize,
     ) -> Result<NamePage, Error> {
-        let auth = self.handle.auth();
-        auth.with_catch_up(identity, || auth.permit_root(identity)).await?;
         self.handle.confirm_reads().await?;
+        self.handle.auth().permit_root(identity)?;
         let revision = if revision > Revision::ZERO { revision } else { self.handle.revision() };
         self.handle.read_aside(identity, move |reader| names(reader, revision, &after, limit)).await
     }

@@ -123,10 +123,15 @@ impl Machine {
             }
             Command::LeaseTtl { id, ttl } => self.change_ttl(group, id, ttl).map_err(ReadError::from),
             Command::LeaseRevoke { id } => self.end_lease(group, id, expiry::delete),
-            Command::LeaseExpire { id, stay, owner } => {
-                if self.shared.leases.read().info(id).is_some_and(|lease| lease.owner != owner) {
-                    return Err(Rejection::LeaseNotFound.into());
-                }
+            Command::LeaseExpire { id, owner, .. } | Command::LeaseShorten { id, owner, .. }
+                if self.shared.leases.read().info(id).is_some_and(|lease| lease.owner != owner) =>
+            {
+                Err(Rejection::LeaseNotFound.into())
+            }
+            Command::LeaseShorten { id, remaining, .. } => {
+                Ok(self.checkpoint(group, &[LeaseCheckpoint { id, remaining }]))
+            }
+            Command::LeaseExpire { id, stay, .. } => {
                 self.end_lease(group, id, |batch, queues, keys| expiry::expire(batch, queues, (id, stay), keys))
             }
             Command::LeaseCheckpoint(checkpoints) => Ok(self.checkpoint(group, &checkpoints)),

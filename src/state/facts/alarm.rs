@@ -39,6 +39,7 @@ impl Alarms {
             | Command::LeaseExpire { .. }
             | Command::Guarded { .. } => true,
             Command::LeaseCheckpoint(_)
+            | Command::LeaseShorten { .. }
             | Command::Alarm(_)
             | Command::Auth(_)
             | Command::Downgrade { .. }

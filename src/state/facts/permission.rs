@@ -41,6 +41,7 @@ pub(crate) fn permit(
         Command::Compact { .. }
         | Command::LeaseExpire { .. }
         | Command::LeaseCheckpoint(_)
+        | Command::LeaseShorten { .. }
         | Command::Auth(_)
         | Command::SetQuota(_)
         | Command::Alarm(_)

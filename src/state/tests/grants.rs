@@ -408,6 +408,18 @@ fn a_late_expiry_does_not_end_the_lease_of_another_owner_with_the_same_id() {
 }
 
 #[test]
+fn a_late_grace_period_does_not_shorten_the_lease_of_another_owner_with_the_same_id() {
+    let mut rig = secured();
+    let id = LeaseId::new(1);
+    ok(&mut rig, &member("b"), acquire(Session::New(OpenSession { lease: id, ttl: 60, record: None })));
+    let shorten = |name: &str| Command::LeaseShorten { id, remaining: 2, owner: member(name).lease_owner().into() };
+    assert_eq!(rig.reply_to(Identity::cluster(), shorten("a")).result, Err(Rejection::LeaseNotFound));
+    assert_eq!(rig.reader().leases(), [(id, 60, 0)]);
+    ok(&mut rig, &Identity::cluster(), shorten("b"));
+    assert_eq!(rig.reader().leases(), [(id, 60, 2)]);
+}
+
+#[test]
 fn the_owner_of_an_expired_session_frees_its_delayed_lock() {
     let mut rig = secured();
     let value = bytes(r#"{"lock_delay":{"seconds":15,"locks":"/pay/locks/"}}"#);

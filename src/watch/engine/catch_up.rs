@@ -29,21 +29,21 @@ impl Engine {
         let Some(stream) = self.streams.get_mut(key) else { return };
         if !stream.behind.is_empty() && !stream.is_served {
             stream.is_served = true;
-            self.served.push_back(key);
+            self.served.push(stream.queue.reader(), key);
         }
     }
 
-    /// Serves the listed streams in turn, one watcher at a time. Stops when there is no more work, or after about `checks` checked events.
+    /// Serves the listed readers in turn, one watcher at a time. Stops when there is no more work, or after about `checks` checked events.
     pub(super) fn serve(&mut self, checks: usize) {
         let mut left = checks;
         while left > 0 {
-            let Some(key) = self.served.pop_front() else { return };
+            let Some(key) = self.served.pop() else { return };
             let Some(stream) = self.streams.get_mut(key) else { continue };
-            let first = stream.behind.first().copied();
+            let (reader, first) = (stream.queue.reader(), stream.behind.first().copied());
             let first = first.filter(|_| stream.queue.has_space_beside(stream.reserved));
             if let Some(checked) = first.and_then(|(next, watcher)| self.advance(watcher, next)) {
                 left = left.saturating_sub(1 + checked);
-                self.served.push_back(key);
+                self.served.push(reader, key);
             } else if let Some(stream) = self.streams.get_mut(key) {
                 stream.is_served = false;
             }

@@ -505,6 +505,26 @@ fn readers_take_turns_in_the_history() {
 }
 
 #[test]
+fn readers_take_turns_in_the_recent_changes() {
+    let mut rig = Rig::new(&TestStore::with_read_max(0), 100);
+    let streams = ["greedy", "greedy", "greedy", "other"].map(|user| {
+        let stream = rig.handle.open_stream(100);
+        stream.set_reader(ReaderId::of_user(user));
+        rig.create(&stream, all());
+        stream
+    });
+    // The hub does not deliver a change of long keys at once.
+    let keys = ["a", "b"].map(|letter| letter.repeat(4000));
+    rig.write(&[(&keys[0], Some("1")), (&keys[1], Some("1"))]);
+    rig.take_batch();
+    for _ in 0..2 {
+        rig.engine.serve(1);
+    }
+    let are_served = streams.each_ref().map(|stream| stream.try_recv().is_some());
+    assert_eq!((are_served[3], rig.handle.counters().behind.get()), (true, 2));
+}
+
+#[test]
 fn no_reader_waits_for_the_previous_versions_of_another() {
     for previous in [[true, false], [false, true]] {
         let mut rig = restarted(0);

@@ -125,6 +125,45 @@ async fn a_follower_that_is_behind_renews_by_the_present_roles() {
     assert_eq!(status().await, 200, "the follower catches up before it refuses");
 }
 
+/// The follower still reaches the leader, which does not check the caller of a change of the membership.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_former_root_changes_no_member_at_a_follower_that_is_behind() {
+    if Program::chosen() == Program::Etcd {
+        return;
+    }
+    let cluster = Cluster::start(3, 0, &[CALM]).await;
+    let leader = cluster.leader().await;
+    let follower = (leader + 1) % 3;
+    let post = async |at: usize, path: &str, headers: &str, body: &str| {
+        request(&cluster.members[at].client_url, "POST", &format!("/v3/{path}"), headers, body)
+            .await
+            .expect("an answer")
+    };
+    let ann = r#"{"name":"ann","password":"secret"}"#;
+    for (path, body) in [
+        ("auth/user/add", r#"{"name":"root","password":"secret"}"#),
+        ("auth/user/grant", r#"{"user":"root","role":"root"}"#),
+        ("auth/user/add", ann),
+        ("auth/user/grant", r#"{"user":"ann","role":"root"}"#),
+        ("auth/enable", "{}"),
+    ] {
+        assert_eq!(post(leader, path, "", body).await.status, 200, "{path}");
+    }
+    let login = post(leader, "auth/authenticate", "", ann).await.body;
+    let token = format!("Authorization: {}\r\n", login["token"].as_str().expect("a token"));
+    let read = async || post(follower, "kv/range", &token, r#"{"key":"YQ=="}"#).await.status;
+    cluster.until("the follower has applied all", async || (read().await == 200).then_some(())).await;
+    cluster.network.close_port(follower, leader);
+    assert_eq!(post(leader, "auth/user/revoke", &token, r#"{"name":"ann","role":"root"}"#).await.status, 200);
+    let learner = r#"{"peerURLs":["http://127.0.0.1:1"],"isLearner":true}"#;
+    let add = async || post(follower, "cluster/member/add", &token, learner).await;
+    assert_eq!(add().await.body["message"], "etcdserver: no leader");
+    cluster.network.heal();
+    cluster.until("a refusal", async || (add().await.status == 403).then_some(())).await;
+    let members = post(leader, "cluster/member/list", &token, "{}").await.body;
+    assert_eq!(members["members"].as_array().expect("members").len(), 3);
+}
+
 /// At the follower, the name in the token could belong to a deleted user with other roles.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_follower_that_cannot_catch_up_refuses_a_newer_json_web_token() {

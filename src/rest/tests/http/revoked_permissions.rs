@@ -368,3 +368,44 @@ async fn a_waiting_candidate_is_lost_although_another_subject_stands_with_its_se
     assert_eq!(late.await, Ok(ClaimOutcome::Lost));
     member.stop().await;
 }
+
+#[tokio::test]
+async fn a_deleted_user_does_not_end_a_claim_that_it_only_repeated() {
+    let (member, ..) = with_guest().await;
+    let (handle, guest) = (member.handle(), guest_of(&member));
+    let svc = Identity::of_user("svc".to_owned(), handle.auth().current().revision());
+    let claim = |lease| ClaimRequest::mutex("/default/locks/l/".into(), SessionRequest::Existing(lease));
+    let mut lease = LeaseId::NONE;
+    for _ in 0..2 {
+        lease = handle.leases().grant(svc.clone(), LeaseId::NONE, 600).await.unwrap().1;
+        handle.locks().claim(svc.clone(), claim(lease)).await.unwrap();
+    }
+    let repeated = ClaimRequest { wait: PATIENCE, ..claim(lease) };
+    let waiting = tokio::spawn(async move { handle.locks().claim(guest, repeated).await.err() });
+    until_waiting(&member, 1).await;
+    dismiss(&member).await;
+    assert_eq!(joined(waiting).await, Some(Rejection::PermissionDenied.into()));
+    assert_eq!(member.handle().leases().keys(lease).len(), 1);
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn a_refused_candidate_does_not_end_a_later_candidacy_with_its_session_id() {
+    let member = secured(None).await;
+    let (handle, election, is_withdrawn) =
+        (member.handle(), "/pay/priority-elections/e/", Arc::<AtomicBool>::default());
+    let (own, other) = (participant("a", Arc::clone(&is_withdrawn)), participant("b", Arc::default()));
+    let [leader, id] = two_leases(&member, &own).await;
+    let nominate =
+        |lease| Nominate { prefix: election.into(), session: recipes::Session::Existing(lease), value: "{}\n".into() };
+    handle.run(own.clone(), nominate(leader)).await.unwrap();
+    let mut late = pin!(handle.elections().nominate(own, nominate(id), PATIENCE));
+    until_written(&handle, election, late.as_mut()).await;
+    is_withdrawn.store(true, Ordering::Relaxed);
+    handle.leases().revoke(Identity::cluster(), id).await.unwrap();
+    handle.leases().grant(other.clone(), id, 600).await.unwrap();
+    handle.run(other, nominate(id)).await.unwrap();
+    assert_eq!(late.await, Err(Rejection::InvalidAuthToken.into()));
+    assert_eq!(handle.leases().keys(id).len(), 1);
+    member.stop().await;
+}

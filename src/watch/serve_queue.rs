@@ -1,0 +1,42 @@
+//! Streams whose watchers catch up from the recent changes.
+//!
+//! Their readers take turns. So a reader with many streams delays the stream of another reader by one message.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::ops::Bound;
+
+use crate::reader_id::ReaderId;
+use crate::slab::Key;
+use crate::watcher::Stream;
+
+/// The waiting streams. Streams without a reader count as one reader.
+#[derive(Debug, Default)]
+pub(crate) struct ServeQueue {
+    /// The streams of each reader, in order. No list is empty.
+    by_reader: BTreeMap<Option<ReaderId>, VecDeque<Key<Stream>>>,
+    /// The reader that had the last turn.
+    last: Option<ReaderId>,
+}
+
+impl ServeQueue {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.by_reader.is_empty()
+    }
+
+    pub(crate) fn push(&mut self, reader: Option<ReaderId>, stream: Key<Stream>) {
+        self.by_reader.entry(reader).or_default().push_back(stream);
+    }
+
+    /// Gives the turn to the next reader, and returns its first stream.
+    pub(crate) fn pop(&mut self) -> Option<Key<Stream>> {
+        let later = self.by_reader.range((Bound::Excluded(self.last.clone()), Bound::Unbounded));
+        let (reader, _) = later.chain(&self.by_reader).next()?;
+        self.last.clone_from(reader);
+        let own = self.by_reader.get_mut(&self.last)?;
+        let stream = own.pop_front();
+        if own.is_empty() {
+            self.by_reader.remove(&self.last);
+        }
+        stream
+    }
+}
