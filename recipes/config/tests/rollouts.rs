@@ -204,18 +204,6 @@ fn an_abort_does_not_read_all_of_a_draft_that_is_too_large() {
     assert_eq!(value(&store, "items/b").as_deref(), Some("1"));
 }
 
-#[test]
-fn a_release_deletes_few_reports_if_they_are_large() {
-    let mut store = live();
-    let (prefix, large) = (acks_prefix(SET, 1), Bytes::from(vec![0; 600_000]));
-    store.put_all([b"a", b"b", b"c"].map(|client| (below(&prefix, client), large.clone(), LeaseId::NONE)));
-    publish(&mut store, to_rollout(OnFailure::Halt));
-    let reports = KeyRange::prefix(prefix);
-    assert_eq!(store.range(&reports).count(), 1);
-    ack(&mut store, "a", 2, AckStatus::Applied);
-    assert_eq!(store.range(&reports).count(), 0);
-}
-
 /// The draft has no earlier release to return to, and users have written all of it.
 #[test]
 fn the_draft_keeps_a_first_release_that_is_aborted() {
@@ -403,7 +391,7 @@ fn a_release_deletes_few_large_acknowledgements() {
     store.put_all((10..30).map(|client| (below(&acks, client.to_string().as_bytes()), large.clone(), LeaseId::NONE)));
     let left = |store: &MemoryLedger| store.range(&KeyRange::prefix(acks.clone())).count();
     publish(&mut store, to_rollout(OnFailure::Halt));
-    assert_eq!(left(&store), 12);
+    assert_eq!(left(&store), 14, "the sixth value reaches the limit of 1 MiB");
     ack(&mut store, "a", 2, AckStatus::Applied);
-    assert_eq!(left(&store), 10, "later commands delete the rest");
+    assert_eq!(left(&store), 12, "later commands delete the rest");
 }

@@ -14,7 +14,7 @@ use crate::claims::claim_outcome::{Claim, ClaimOutcome};
 use crate::claims::claim_request::ClaimRequest;
 use crate::claims::waiters::{NotifyOn, TOO_MANY_CONTENDERS};
 use crate::claims::{news, rights_to};
-use crate::error::Error;
+use crate::error::{Error, Unavailable};
 use crate::sub_handles::Locks;
 
 /// Options of a wait: its maximum time, and whether the claim stays in the queue after that.
@@ -115,7 +115,7 @@ impl Locks<'_> {
         };
         // Many waits can have the same deadline.
         let left = self.handle.inner().give_ups.in_turn(identity.user.clone(), leave).await;
-        match left.ok_or(Error::TooManyRequests)?? {
+        match left.ok_or(Unavailable::TooManyRequests)?? {
             // Granted at the last moment, or while this member was behind. Another request may have returned that to its client.
             GiveUpOutcome::Stays { .. } => match permission.check(rights_to(&claim)) {
                 Ok(()) => {

@@ -30,7 +30,7 @@ use crate::claims::claimable::{Claimable, candidates};
 use crate::claims::local_contenders::FollowedClaim;
 use crate::claims::waiters::{ClaimState, ClaimToWatch, ClaimWatch, NotifyOn};
 use crate::coordination::client_wait::wait_for_clients;
-use crate::error::Error;
+use crate::error::{Error, Unavailable};
 use crate::permission_watch::PermissionWatch;
 use crate::sub_handles::Locks;
 
@@ -203,7 +203,12 @@ impl Locks<'_> {
                 member.plain().run(Identity::cluster(), give_up).await?;
                 member.forget_request(&identity, executed).await
             };
-            member.inner().give_ups.in_turn(identity.user.clone(), run).await.unwrap_or(Err(Error::TooManyRequests))
+            member
+                .inner()
+                .give_ups
+                .in_turn(identity.user.clone(), run)
+                .await
+                .unwrap_or(Err(Unavailable::TooManyRequests.into()))
         });
         if let Ok(Err(error)) = given_back.await {
             tracing::warn!(%error, "a client that has lost the right to a claim keeps it until the session ends");

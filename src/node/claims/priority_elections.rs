@@ -17,7 +17,7 @@ use crate::claims::claim_guard::GiveBack;
 use crate::claims::claim_outcome::{Claim, ClaimOutcome};
 use crate::claims::claimable::candidates;
 use crate::coordination::key_follower::{Keys, MANY_KEYS};
-use crate::error::Error;
+use crate::error::{Error, Unavailable};
 use crate::permission_watch::PermissionWatch;
 use crate::sub_handles::Elections;
 
@@ -113,7 +113,7 @@ impl Elections<'_> {
                         // The candidate can have become the leader meanwhile.
                         member.run(Identity::cluster(), fill).await.map(drop)
                     };
-                    member.inner().give_ups.in_turn(user, run).await.unwrap_or(Err(Error::TooManyRequests))
+                    member.inner().give_ups.in_turn(user, run).await.unwrap_or(Err(Unavailable::TooManyRequests.into()))
                 });
                 if let Ok(Err(error)) = ended.await {
                     tracing::warn!(%error, "a client that has lost the right to its candidacy keeps it until the session ends");
