@@ -238,6 +238,17 @@ impl Command {
         }
     }
 
+    /// The number of keys of a draft that the command writes, apart from those that it reverts.
+    #[must_use]
+    pub fn draft_writes(&self) -> usize {
+        match self {
+            Self::EditDraft(edit) => edit.writes.len(),
+            Self::Publish(publish) => publish.writes.len(),
+            Self::Idempotent(once) => once.command.as_deref().map_or(0, Self::draft_writes),
+            _ => 0,
+        }
+    }
+
     /// The keys that the end of a timer needs, besides the timer itself; `None` for other commands.
     #[must_use]
     pub fn keys_of_timer(&self) -> Option<Vec<KeyRange>> {

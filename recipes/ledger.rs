@@ -31,6 +31,15 @@ pub trait Ledger {
     /// A local failure; pass it on.
     fn get(&self, key: &[u8]) -> Result<Option<KeyValue>, Self::Fault>;
 
+    /// Announces many keys that the command is about to read and write. This changes only the speed.
+    ///
+    /// # Errors
+    ///
+    /// A local failure; pass it on.
+    fn read_ahead(&self, _keys: Vec<Bytes>) -> Result<(), Self::Fault> {
+        Ok(())
+    }
+
     /// Every key that begins with `prefix`, ordered by create revision, regardless of the client that wrote it.
     ///
     /// The order is derived from the keys. An implementation may keep it between commands or rebuild it. If it keeps

@@ -102,8 +102,10 @@ impl DraftPart {
     pub(super) fn writes<L: Ledger>(&self, ledger: &L, set: &[u8], more: &[Write]) -> Result<Vec<Write>, L::Fault> {
         let later: BTreeSet<&Bytes> = more.iter().map(|write| &write.key).collect();
         let reverts = self.before.writes_to(&self.after, &ItemMeta::default());
+        let all = || reverts.iter().filter(|write| !later.contains(&write.key)).chain(more);
+        ledger.read_ahead(all().map(|write| below(set, &write.key)).collect())?;
         let mut writes = Vec::new();
-        for write in reverts.iter().filter(|write| !later.contains(&write.key)).chain(more) {
+        for write in all() {
             if write.value.is_some() || ledger.get(&below(set, &write.key))?.is_some() {
                 writes.push(write.clone());
             }

@@ -54,6 +54,7 @@ impl EditDraft {
     }
 
     pub(crate) fn apply<L: Ledger>(&self, ledger: &mut L) -> Result<EditOutcome, L::Fault> {
+        ledger.read_ahead(self.writes.iter().map(|write| below(&self.set, &write.key)).collect())?;
         for Condition { key, expect } in &self.conditions {
             let current = ledger.get(&below(&self.set, key))?.map(|kv| kv.mod_revision);
             if !expect.holds(current) {

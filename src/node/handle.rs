@@ -388,7 +388,21 @@ impl Handle {
         self.inner.hub.open_stream(capacity)
     }
 
-    pub(crate) async fn propose(&self, identity: Identity, command: Command) -> Result<(Revision, Outcome), Error> {
+    pub(crate) fn propose(
+        &self,
+        identity: Identity,
+        command: Command,
+    ) -> impl Future<Output = Result<(Revision, Outcome), Error>> {
+        self.propose_keys(identity, command, 0)
+    }
+
+    /// Proposes a command that names this many single keys, beside its ranges and its lease.
+    async fn propose_keys(
+        &self,
+        identity: Identity,
+        command: Command,
+        keys: usize,
+    ) -> Result<(Revision, Outcome), Error> {
         let command = if self.guards.is_empty() {
             command
         } else {
@@ -397,6 +411,7 @@ impl Handle {
         self.context().metrics.traffic.count_write();
         self.maintenance().admit_space(&command).await?;
         let size = request_size::admit(&self.context().reader, &command, || self.is_root(&identity))?;
+        let size = size.saturating_add_unsigned(keys as u64);
         let is_short = size < request_size::LONG && !request_size::scans_garbage(&self.context().reader, &command);
         if is_short && !identity.is_user() {
             return self.context().proposer.propose(identity, command).await;
@@ -476,7 +491,7 @@ impl Handle {
             Some(_) | None => command,
         };
         command.check()?;
-        match self.propose(identity, Command::Recipe(command.encode())).await? {
+        match self.propose_keys(identity, Command::Recipe(command.encode()), command.draft_writes()).await? {
             (_, Outcome::Recipe(recipes::Outcome::Invalid(invalid))) => Err(invalid.into()),
             (revision, Outcome::Recipe(recipes::Outcome::Idempotent(outcome))) => {
                 idempotency::answer(revision, *outcome)

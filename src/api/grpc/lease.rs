@@ -118,8 +118,7 @@ impl pb::lease_server::Lease for Lease {
     async fn lease_leases(&self, request: Request<pb::LeaseLeasesRequest>) -> Answer<pb::LeaseLeasesResponse> {
         let answered = self.context.answer(Method::LeaseLeases, request, async |caller, _| {
             let auth = self.context.handle().auth();
-            auth.with_catch_up(&caller, || auth.permit_leases(&caller)).await.map_err(status)?;
-            let leases = self.context.handle().leases().list().into_iter();
+            let leases = auth.with_catch_up(&caller, || auth.leases_for(&caller)).await.map_err(status)?.into_iter();
             let leases = leases.map(|id| pb::LeaseStatus { id: id.get() }).collect();
             Ok(pb::LeaseLeasesResponse { header: Some(self.context.header_now()), leases })
         });

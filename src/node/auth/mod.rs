@@ -189,25 +189,25 @@ impl AccessControl<'_> {
         self.current().present_rights(identity)?.may_with_some(right, range)
     }
 
-    /// Refuses the list of leases to an identity without a user, and to a client that may not read all attached keys.
+    /// Lists the leases for a client, without the leases that have no keys and belong to other clients.
     ///
     /// # Errors
     ///
-    /// As [`Self::permit_read`].
-    pub fn permit_leases(self, identity: &Identity) -> Result<(), Rejection> {
-        let auth = self.current();
-        auth.permit_user(identity)?;
-        if auth.permit_root(identity).is_ok() {
-            return Ok(());
+    /// As [`Self::permit_read`], if the client may not read all attached keys.
+    pub fn leases_for(self, identity: &Identity) -> Result<Vec<LeaseId>, Rejection> {
+        let (auth, leases) = (self.current(), self.handle.leases());
+        let rights = auth.present_rights(identity)?;
+        if rights.is_all() {
+            return Ok(leases.list());
         }
-        let may_read = |id, keys: &BTreeSet<Bytes>| {
-            if keys.is_empty() { Ok(()) } else { may_list_keys(auth.present_rights(identity)?, id, keys) }
-        };
         let reader = &self.handle.context().reader;
-        beside_other_tasks(|| {
-            let mut leases = self.handle.leases().list().into_iter();
-            leases.try_for_each(|id| reader.look_at_lease_keys(id, |keys| may_read(id, keys)).unwrap_or(Ok(())))
-        })
+        let may_list = |id| {
+            let of_keys = |keys: &BTreeSet<Bytes>| (!keys.is_empty()).then(|| may_list_keys(rights, id, keys));
+            let is_own = || leases.info(id).is_some_and(|info| info.owner.is_empty() || identity.owns(&info.owner));
+            let checked = reader.look_at_lease_keys(id, of_keys).flatten().or_else(|| is_own().then_some(Ok(())));
+            checked.map(|checked| checked.map(|()| id))
+        };
+        beside_other_tasks(|| leases.list().into_iter().filter_map(may_list).collect())
     }
 
     /// Refuses to renew a lease of the cluster, or one that the caller may not end. The caller needs no right to the notices of a

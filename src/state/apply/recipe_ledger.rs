@@ -79,6 +79,10 @@ impl Ledger for BatchLedger<'_, '_> {
         Ok(self.batch.get(&Bytes::copy_from_slice(key))?)
     }
 
+    fn read_ahead(&self, keys: Vec<Bytes>) -> Result<(), ReadError> {
+        Ok(self.batch.read_ahead(keys)?)
+    }
+
     fn contenders(&mut self, prefix: &Bytes) -> Result<&Queue, ReadError> {
         self.caller.rights.may(Right::Read, &KeyRange::prefix(prefix.clone()))?;
         // A line costs the same whether or not this member has it in memory.

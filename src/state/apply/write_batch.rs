@@ -4,6 +4,7 @@
 //! be undone. All writes have the next revision, and each key is written at most once.
 
 use std::cell::{Cell, RefCell, RefMut};
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
@@ -19,6 +20,7 @@ use crate::facts::lease::LeaseTable;
 use crate::layers::ReadView;
 use crate::read::count::CountedBlocks;
 use crate::read::key_counts::{self, BLOCK_KEYS_MAX};
+use crate::read::lookup;
 use crate::read::range::{COST_MAX, Keys, cost};
 use crate::read::read_parts::{Piece, ReadParts, Recorder};
 use crate::read::scan::{self, Lane, Merge};
@@ -49,6 +51,8 @@ pub(crate) struct WriteBatch<'a> {
     parts: RefCell<ReadParts>,
     /// The store, as far as [`Self::scan_before`] has read it. Wide deletes do not change these parts.
     parts_before: RefCell<ReadParts>,
+    /// Keys as they were before the command, if it [reads ahead](Self::read_ahead).
+    looked_up: RefCell<Option<BTreeMap<Bytes, Option<KeyValue>>>>,
     /// Whether scans record what they read.
     records_scans: bool,
     /// [Cost](cost) of what the command has read one by one, or deleted.
@@ -97,6 +101,7 @@ impl<'a> WriteBatch<'a> {
             counted: RefCell::default(),
             parts: RefCell::default(),
             parts_before: RefCell::default(),
+            looked_up: RefCell::default(),
             records_scans: false,
             cost: Cell::new(0),
             cost_max: COST_MAX,
@@ -216,8 +221,20 @@ impl<'a> WriteBatch<'a> {
         }
     }
 
+    /// Reads keys that lie close together by scans, and keeps all later reads of single keys. Results and costs stay the same.
+    pub(crate) fn read_ahead(&self, mut keys: Vec<Bytes>) -> Result<(), Fault> {
+        keys.sort_unstable();
+        keys.dedup();
+        self.looked_up.replace(Some(lookup::close_together(self.view, &keys)?));
+        Ok(())
+    }
+
     fn look_up(&self, key: &Bytes) -> Result<Option<KeyValue>, Fault> {
-        let found = self.view.newest_to_keep(key)?;
+        let found = match self.looked_up.borrow_mut().as_mut().map(|keys| keys.entry(key.clone())) {
+            None => self.view.newest_to_keep(key)?,
+            Some(Entry::Occupied(known)) => known.get().clone(),
+            Some(Entry::Vacant(unknown)) => unknown.insert(self.view.newest_to_keep(key)?).clone(),
+        };
         self.charge(found.as_ref().map_or(1, cost));
         Ok(found)
     }

@@ -456,3 +456,31 @@ fn sizes_follow_the_live_keys() {
         assert_eq!(rig.reader().size().in_use, 0);
     }
 }
+
+/// A large edit reads its keys by scans of the store. They must agree with the reads of single keys, also beside newer changes.
+#[test]
+fn a_large_edit_finds_stored_recent_deleted_and_missing_keys() {
+    use recipes::config::{EditDraft, EditOutcome, Write};
+    const SET: &str = "/a/config/x/y/";
+    for mut rig in Rig::both() {
+        let name = |number: usize| format!("items/{number:02}");
+        let key = |number| format!("{SET}{}", name(number));
+        let mut expected = [Revision::ZERO; 40];
+        for number in (0..40).step_by(2) {
+            expected[number] = rig.put(&key(number), "stored");
+        }
+        rig.put(&format!("{}x", key(7)), "a key between those of the edit");
+        rig.ok(delete(&key(4), &key(5)));
+        rig.flush();
+        rig.ok(delete(&key(8), &key(9)));
+        (expected[4], expected[8]) = (Revision::ZERO, Revision::ZERO);
+        for number in [10, 11] {
+            expected[number] = rig.put(&key(number), "recent");
+        }
+        let writes = (0..40).map(|number| Write { key: name(number).into(), value: Some(bytes("1")) }).collect();
+        let edit = EditDraft { set: bytes(SET), writes, conditions: Vec::new(), draft: None };
+        let outcome = rig.ok(Command::Recipe(recipes::Command::EditDraft(edit).encode()));
+        let edited = recipes::Outcome::EditDraft(EditOutcome::Edited { before: expected.into() });
+        assert_eq!(outcome, Outcome::Recipe(edited));
+    }
+}

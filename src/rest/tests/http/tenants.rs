@@ -258,6 +258,7 @@ async fn only_clients_with_a_right_to_a_lease_read_its_ttl() {
     let lease = handle.leases().grant(svc.clone(), LeaseId::NONE, 600).await.expect("a lease").1;
     let alice = identity_of(&member, "alice");
     assert!(handle.leases().time_to_live(&alice, lease, false).await.is_ok(), "it has no keys");
+    assert_eq!([&svc, &alice].map(|client| handle.auth().leases_for(client)), [Ok(vec![lease]), Ok(vec![])]);
     let put = model::PutRequest { key: "/default/a".into(), lease, ..Default::default() };
     handle.put(svc, put).await.expect("its own key");
     for (name, may) in [("svc", true), ("reader", true), ("alice", false), ("nobody", false)] {
