@@ -15,6 +15,9 @@ use tokio_rustls::rustls::{DigitallySignedStruct, DistinguishedName, Error, Sign
 
 use crate::direct_trust::{DirectTrust, Purpose, concerns, key_of_v1};
 
+/// Maximum number of intermediate certificates that count. The search for a path can try all their orders.
+const INTERMEDIATES_MAX: usize = 5;
+
 /// The servers that a caller trusts. Each server must have the key of its certificate.
 #[derive(Debug)]
 pub(crate) struct Servers {
@@ -34,7 +37,7 @@ impl ServerCertVerifier for Servers {
     ) -> Result<ServerCertVerified, Error> {
         let Some((usual, direct)) = &self.trusted else { return Ok(ServerCertVerified::assertion()) };
         if !concerns(server) {
-            return usual.verify_server_cert(server, between, name, ocsp, now);
+            return usual.verify_server_cert(server, first_of(between), name, ocsp, now);
         }
         direct.check(server, Purpose::Serving, now)?;
         verify_server_name(&ParsedCertificate::try_from(server)?, name)?;
@@ -62,6 +65,11 @@ impl ServerCertVerifier for Servers {
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
         self.provider.signature_verification_algorithms.supported_schemes()
     }
+}
+
+/// The intermediate certificates that count. Further ones are ignored, because some programs send their whole bundle.
+fn first_of<'a, 'c>(between: &'a [CertificateDer<'c>]) -> &'a [CertificateDer<'c>] {
+    &between[..between.len().min(INTERMEDIATES_MAX)]
 }
 
 /// The callers that a server trusts.
@@ -97,7 +105,7 @@ impl ClientCertVerifier for Callers {
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
         if !concerns(caller) {
-            return self.usual.verify_client_cert(caller, between, now);
+            return self.usual.verify_client_cert(caller, first_of(between), now);
         }
         self.trusted.check(caller, Purpose::Calling, now)?;
         Ok(ClientCertVerified::assertion())

@@ -125,6 +125,7 @@ const BOUNDS: &[(&str, &str, &[&str])] = &[
         &["STREAMS_MAX: u32 = 65_536;", "TENANT_STREAMS_MAX: u32 = 8192;"],
     ),
     ("time to begin a connection", "src/api/options.rs", &["head_deadline: Duration::from_secs(5),"]),
+    ("intermediate certificates in a TLS handshake | 5", "src/tls/verifiers.rs", &["INTERMEDIATES_MAX: usize = 5;"]),
     (
         "time for the body",
         "src/api/connection/request_memory.rs",
@@ -213,9 +214,9 @@ const BOUNDS: &[(&str, &str, &[&str])] = &[
     ),
     ("data attached to a lease", "src/node/request_size.rs", &["is_too_large(on_lease, "]),
     (
-        "data on all leases that end with the keys of one delete, such as keys with a `ttl` | 80,000 keys",
+        "data on all leases that end with the keys of one delete, such as keys with a `ttl` | 24,000 keys",
         "src/state/apply/expiry.rs",
-        &["ENDED_KEYS_MAX: i64 = if cfg!(test) { 100 } else { 80_000 };"],
+        &["ENDED_KEYS_MAX: i64 = if cfg!(test) { 100 } else { 24_000 };"],
     ),
     (
         "keys that a transaction reads one by one | 1,000,000",

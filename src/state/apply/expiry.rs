@@ -30,8 +30,9 @@ const SESSION_RECORDS_MAX: usize = 16;
 /// Maximum size of the values that are examined as records of claims on several lines. Parsing them can take 0.2 s.
 const RECORD_BYTES_MAX: usize = 4 * 1024 * 1024;
 
-/// Maximum number of keys on all leases that one command of a user other than root ends.
-const ENDED_KEYS_MAX: i64 = if cfg!(test) { 100 } else { 80_000 };
+/// Maximum number of keys on all leases that one command of a user other than root ends. The trip of the largest cyclic
+/// barrier ends 20,000.
+const ENDED_KEYS_MAX: i64 = if cfg!(test) { 100 } else { 24_000 };
 
 /// Maximum [weight](DataSize::weight) of all lines that the end of a session examines.
 const EXAMINED_WEIGHT_MAX: i64 = LINE_WEIGHT_MAX / 2;

@@ -73,6 +73,22 @@ impl Authority {
         fs::write(self.path(&format!("{name}.pem")), certificate.pem()).expect("written");
     }
 
+    /// Writes `NAME.pem` and `NAME.key`: a certificate of an intermediate authority's client. The chain has the certificate of that
+    /// authority at this place, counted from 1, after unrelated ones.
+    pub(crate) fn sign_by_intermediate(&self, name: &str, place: usize) {
+        let mut params = CertificateParams::default();
+        params.distinguished_name.push(DnType::CommonName, "intermediate");
+        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        let [key_of_intermediate, key] = [(); 2].map(|()| KeyPair::generate().expect("a key"));
+        let intermediate = params.signed_by(&key_of_intermediate, &self.issuer).expect("a certificate").pem();
+        let issuer = Issuer::new(params, key_of_intermediate);
+        let params = CertificateParams::new(vec!["localhost".to_owned()]).expect("a name");
+        let own = params.signed_by(&key, &issuer).expect("a certificate").pem();
+        let unrelated = params.self_signed(&key).expect("a certificate").pem().repeat(place - 1);
+        fs::write(self.path(&format!("{name}.key")), key.serialize_pem()).expect("written");
+        fs::write(self.path(&format!("{name}.pem")), [own, unrelated, intermediate].concat()).expect("written");
+    }
+
     /// Writes `crl.pem` and `crl.der`, which revoke the certificates with these numbers.
     pub(crate) fn revoke(&self, serials: &[u64]) {
         let now = OffsetDateTime::now_utc();

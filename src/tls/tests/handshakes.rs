@@ -71,6 +71,19 @@ fn the_curve_p_521_is_refused_in_words() {
     }
 }
 
+/// A caller without credentials could make the server try all orders of many certificates with one name.
+#[tokio::test]
+async fn only_the_first_five_intermediate_certificates_count() {
+    let authority = made();
+    for (place, is_found) in [(1, true), (5, true), (6, false)] {
+        authority.sign_by_intermediate("far", place);
+        let server = authority.server("server", authority.certified());
+        let called = connect(server, authority.client(Some("far")), "localhost").await;
+        let calling = connect(authority.server("far", Callers::Anyone), authority.client(None), "localhost").await;
+        assert_eq!([called.is_ok(), calling.is_ok()], [is_found; 2], "{place}: {called:?}, {calling:?}");
+    }
+}
+
 #[tokio::test]
 async fn a_certified_caller_is_known_by_its_name() {
     let authority = made();
