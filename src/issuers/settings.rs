@@ -3,7 +3,8 @@
 use std::path::{Path, PathBuf};
 
 use jwt::{Algorithm, AlgorithmFamily};
-use serde::Deserialize;
+use serde::de::Error as _;
+use serde::{Deserialize, Deserializer};
 use thiserror::Error;
 
 use crate::fetch::Url;
@@ -37,9 +38,18 @@ pub struct Settings {
     /// Whether tokens are accepted that are not marked as access tokens (`typ` other than `at+jwt`).
     #[serde(default)]
     pub plain_jwt: bool,
-    /// The only namespaces for its tokens. Empty for all. A token without a namespace gets the first one.
-    #[serde(default)]
+    /// The only namespaces for its tokens. Empty for all, if the file omits the field. A token without a namespace gets the first one.
+    #[serde(default, deserialize_with = "not_empty")]
     pub namespaces: Vec<String>,
+}
+
+/// Reads the list of namespaces. It refuses an empty list, because its author can mean none or all.
+fn not_empty<'de, D: Deserializer<'de>>(field: D) -> Result<Vec<String>, D::Error> {
+    let namespaces = Vec::deserialize(field)?;
+    if namespaces.is_empty() {
+        return Err(D::Error::custom("namespaces: list at least one, or omit the field to allow all"));
+    }
+    Ok(namespaces)
 }
 
 /// Unusable file of issuers.

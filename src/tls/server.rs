@@ -9,8 +9,8 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls::ServerConfig;
-use tokio_rustls::rustls::server::WebPkiClientVerifier;
 use tokio_rustls::rustls::server::danger::ClientCertVerifier;
+use tokio_rustls::rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 use tokio_rustls::server::TlsStream;
 
 use crate::TlsError;
@@ -135,6 +135,10 @@ impl Server {
             .with_single_cert(certificates(&self.cert)?, private_key(&self.key)?)
             .map_err(|error| unusable_pair(&self.cert, &self.key, error))?;
         config.alpn_protocols = self.protocols.iter().map(|name| name.as_bytes().to_vec()).collect();
+        if matches!(self.callers, Callers::Certified { .. }) {
+            // A resumed handshake checks no certificate, so it would accept an expired one.
+            config.session_storage = Arc::new(NoServerSessionStorage {});
+        }
         Ok(config)
     }
 

@@ -37,6 +37,7 @@ fn the_error_names_the_defect() {
         ("[]".to_owned(), "1 to 64"),
         ("issuer: a".to_owned(), "no list of issuers"),
         ("[{issuer: a}]".to_owned(), "audiences"),
+        (one("namespaces: []"), "omit the field"),
         ("[{issuer: \"https://a\", audiences: []}]".to_owned(), "audiences"),
         ("[{issuer: \"\", audiences: [b]}]".to_owned(), "its name"),
         ("[{issuer: \"a#b\", audiences: [b]}]".to_owned(), "its name"),

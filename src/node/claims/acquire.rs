@@ -114,7 +114,7 @@ impl Locks<'_> {
             })
         };
         // Many waits can have the same deadline.
-        let left = self.handle.inner().give_ups.in_turn(identity.user.clone(), leave).await;
+        let left = self.handle.give_up_in_turn(identity.user.clone(), claim.lease, leave).await;
         match left.ok_or(Unavailable::TooManyRequests)?? {
             // Granted at the last moment, or while this member was behind. Another request may have returned that to its client.
             GiveUpOutcome::Stays { .. } => match permission.check(rights_to(&claim)) {

@@ -92,7 +92,7 @@ pub(crate) struct GiveBack {
 /// Claim that a request has made. Dropping the guard gives the claim up, unless [`Self::keep`] was called.
 #[derive(Debug)]
 pub(crate) struct ClaimGuard {
-    made: Option<Box<(Handle, String, GiveUp)>>,
+    made: Option<Box<(Handle, String, LeaseId, GiveUp)>>,
 }
 
 impl ClaimGuard {
@@ -100,7 +100,7 @@ impl ClaimGuard {
     fn of(handle: &Handle, gives_back: Option<GiveBack>, outcome: &impl ClaimingOutcome) -> Self {
         let made = gives_back.zip(outcome.new_claim()).map(|(GiveBack { user, records, extent }, (lease, token))| {
             let record = contender_key(&records, lease);
-            Box::new((handle.plain(), user, GiveUp { record, token: Some(token), extent }))
+            Box::new((handle.plain(), user, lease, GiveUp { record, token: Some(token), extent }))
         });
         Self { made }
     }
@@ -115,14 +115,27 @@ impl ClaimGuard {
 impl Drop for ClaimGuard {
     fn drop(&mut self) {
         let Some(made) = self.made.take() else { return };
-        let (handle, user, give_up) = *made;
+        let (handle, user, lease, give_up) = *made;
         tokio::spawn(async move {
             // If this fails too, the claim ends with its session. The member acts for the cluster here, not for the client.
             let run = || Box::pin(handle.run(Identity::cluster(), give_up));
-            if let Some(Err(error)) = handle.inner().give_ups.in_turn(user, run).await {
+            if let Some(Err(error)) = handle.give_up_in_turn(user, lease, run).await {
                 tracing::debug!(%error, "could not give back the place of a client that hung up");
             }
         });
+    }
+}
+
+impl Handle {
+    /// Runs `give_up` for the session with this lease, in a turn of `user`. `None`: too many wait already.
+    pub(crate) async fn give_up_in_turn<F: Future>(
+        &self,
+        user: String,
+        lease: LeaseId,
+        give_up: impl FnOnce() -> F,
+    ) -> Option<F::Output> {
+        let weight = self.context().reader.size_on_lease(lease).weight();
+        self.inner().give_ups.in_turn(user, weight, give_up).await
     }
 }
 

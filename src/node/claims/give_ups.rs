@@ -1,7 +1,8 @@
 //! Turns for giving up the claims and sessions of clients that have hung up, stopped waiting or lost their rights.
 //!
 //! One closed connection can leave thousands of claims, and each needs a write. Together they would fill the queue of the log. Then other
-//! clients would wait, and the member would refuse the last of these writes.
+//! clients would wait, and the member would refuse the last of these writes. A claim can end its session, so the claim of a large session
+//! takes several turns.
 
 use bytes::Bytes;
 
@@ -12,6 +13,9 @@ const RUNNING_MAX: usize = 128;
 
 /// The same, including those that wait for a turn. Further claims end with their sessions.
 const PENDING_MAX: usize = 65_536;
+
+/// [Weight](state::DataSize::weight) of a session's data that takes one more turn.
+const TURN_WEIGHT: i64 = 8;
 
 /// The turns of each user.
 #[derive(Debug)]
@@ -27,11 +31,17 @@ impl Default for GiveUps {
 }
 
 impl GiveUps {
-    /// Runs `give_up` in a turn of `user`. `None`: too many wait already.
-    pub(crate) async fn in_turn<F: Future>(&self, user: String, give_up: impl FnOnce() -> F) -> Option<F::Output> {
+    /// Runs `give_up` for a session of this weight, in a turn of `user`. `None`: too many wait already.
+    pub(crate) async fn in_turn<F: Future>(
+        &self,
+        user: String,
+        weight: i64,
+        give_up: impl FnOnce() -> F,
+    ) -> Option<F::Output> {
         let user = Bytes::from(user);
         let _place = self.pending.of(&user).try_acquire_owned().ok()?;
-        let _turn = self.running.of(&user).acquire_owned().await.ok()?;
+        let turns = u32::try_from((1 + weight / TURN_WEIGHT).min(RUNNING_MAX as i64)).ok()?;
+        let _turn = self.running.of(&user).acquire_many_owned(turns).await.ok()?;
         Some(give_up().await)
     }
 }
@@ -47,12 +57,23 @@ mod tests {
     #[test]
     fn a_user_with_many_claims_waits_and_others_do_not() {
         let give_ups = GiveUps::default();
-        let runs = |user: &str| give_ups.in_turn(user.to_owned(), || ready(())).now_or_never() == Some(Some(()));
+        let runs = |user: &str| give_ups.in_turn(user.to_owned(), 0, || ready(())).now_or_never() == Some(Some(()));
         let mut slow: Vec<_> =
-            (0..RUNNING_MAX).map(|_| Box::pin(give_ups.in_turn("busy".to_owned(), pending::<()>))).collect();
+            (0..RUNNING_MAX).map(|_| Box::pin(give_ups.in_turn("busy".to_owned(), 0, pending::<()>))).collect();
         assert!(slow.iter_mut().all(|give_up| give_up.now_or_never().is_none()));
         assert!(!runs("busy") && runs("other"));
         slow.pop();
         assert!(runs("busy"));
+    }
+
+    #[test]
+    fn the_claims_of_large_sessions_end_one_at_a_time() {
+        let give_ups = GiveUps::default();
+        let mut first = Box::pin(give_ups.in_turn("busy".to_owned(), 19_000, pending::<()>));
+        assert!((&mut first).now_or_never().is_none());
+        let runs = || give_ups.in_turn("busy".to_owned(), 19_000, || ready(())).now_or_never().is_some();
+        assert!(!runs());
+        drop(first);
+        assert!(runs());
     }
 }

@@ -195,7 +195,7 @@ impl Locks<'_> {
             return;
         }
         let (member, identity) = (self.handle.clone(), identity.clone());
-        let (record, token, executed) = (claim.record.clone(), claim.token, claim.revision);
+        let (record, token, lease, executed) = (claim.record.clone(), claim.token, claim.lease, claim.revision);
         // In a separate task, because the client can hang up now.
         let given_back = tokio::spawn(async move {
             let give_up = GiveUp { record, token: Some(token), extent: GiveUpExtent::Whole };
@@ -204,9 +204,7 @@ impl Locks<'_> {
                 member.forget_request(&identity, executed).await
             };
             member
-                .inner()
-                .give_ups
-                .in_turn(identity.user.clone(), run)
+                .give_up_in_turn(identity.user.clone(), lease, run)
                 .await
                 .unwrap_or(Err(Unavailable::TooManyRequests.into()))
         });

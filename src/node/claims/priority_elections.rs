@@ -113,7 +113,7 @@ impl Elections<'_> {
                         // The candidate can have become the leader meanwhile.
                         member.run(Identity::cluster(), fill).await.map(drop)
                     };
-                    member.inner().give_ups.in_turn(user, run).await.unwrap_or(Err(Unavailable::TooManyRequests.into()))
+                    member.give_up_in_turn(user, lease, run).await.unwrap_or(Err(Unavailable::TooManyRequests.into()))
                 });
                 if let Ok(Err(error)) = ended.await {
                     tracing::warn!(%error, "a client that has lost the right to its candidacy keeps it until the session ends");

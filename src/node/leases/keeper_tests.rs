@@ -50,7 +50,7 @@ async fn a_claim_whose_wait_is_over_leaves_in_a_turn_of_its_user() {
     let mut busy = JoinSet::new();
     for _ in 0..1000 {
         let handle = handle.clone();
-        busy.spawn(async move { handle.inner().give_ups.in_turn(String::new(), pending::<()>).await });
+        busy.spawn(async move { handle.give_up_in_turn(String::new(), LeaseId::NONE, pending::<()>).await });
     }
     let (member, lease) = (handle.clone(), grant().await);
     let short = crate::ClaimRequest { wait: Duration::from_nanos(1), keep_place: false, ..request(lease) };
@@ -75,7 +75,7 @@ async fn the_session_of_a_closed_stream_ends_in_a_turn_of_its_user() {
     let mut busy = JoinSet::new();
     for _ in 0..1000 {
         let handle = handle.clone();
-        busy.spawn(async move { handle.inner().give_ups.in_turn(String::new(), pending::<()>).await });
+        busy.spawn(async move { handle.give_up_in_turn(String::new(), LeaseId::NONE, pending::<()>).await });
     }
     let lease = grant().await;
     drop(handle.sessions().disconnect_grace(Identity::default(), lease, 0));

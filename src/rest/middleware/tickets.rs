@@ -19,7 +19,8 @@ use crate::request::conditions::accepts;
 /// Lifetime of a ticket.
 pub(crate) const LIFE: Duration = Duration::from_secs(30);
 
-/// Maximum number of valid tickets. One user may have at most as many tickets as are free, so that other users always get some.
+/// Maximum number of valid tickets. One user may have half of them. At the limit, a new ticket replaces the oldest, because pages use theirs at
+/// once.
 const OUT_MAX: usize = 10_000;
 
 /// Valid tickets.
@@ -49,8 +50,13 @@ impl Tickets {
         let mut out = self.0.lock();
         out.retain(|_, ticket| ticket.until > now);
         let of_user = out.values().filter(|ticket| ticket.user == user).count();
-        if out.len() + of_user >= OUT_MAX {
+        if of_user >= OUT_MAX / 2 {
             return Err(Problem::new(Kind::TooManyRequests, "too many unused tickets").retry_after(LIFE));
+        }
+        if out.len() >= OUT_MAX
+            && let Some(oldest) = out.iter().min_by_key(|(_, ticket)| ticket.until).map(|(name, _)| name.clone())
+        {
+            out.remove(&oldest);
         }
         out.insert(name.clone(), Ticket { user: user.to_owned(), stream, authorization, until: now + LIFE });
         Ok(name)
@@ -121,12 +127,16 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn tickets_are_bounded_and_one_user_leaves_some_for_others() {
+    async fn tickets_are_bounded_and_other_users_still_get_one() {
         let tickets = Tickets::default();
         let issue = |user: &str| tickets.issue(user, "/v1/watch".to_owned(), None);
         assert!((0..OUT_MAX / 2).all(|_| issue("alice").is_ok()));
         assert_eq!(issue("alice").unwrap_err().kind(), Kind::TooManyRequests);
-        assert!(issue("bob").is_ok());
+        tokio::time::advance(LIFE / 2).await;
+        assert!((0..OUT_MAX / 2).all(|_| issue("bob").is_ok()));
+        assert!(issue("carol").is_ok());
+        let of = |user: &str| tickets.0.lock().values().filter(|ticket| ticket.user == user).count();
+        assert_eq!([of("alice"), of("bob")], [OUT_MAX / 2 - 1, OUT_MAX / 2], "the oldest ticket is gone");
         tokio::time::advance(LIFE).await;
         assert!(issue("alice").is_ok());
     }

@@ -4,6 +4,7 @@ use std::fs;
 use std::time::Duration;
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, duplex};
+use tokio_rustls::rustls::HandshakeKind;
 
 use super::authority::{Authority, Validity};
 use crate::reloading::Reloading;
@@ -22,6 +23,24 @@ async fn open(acceptor: &Acceptor, connector: &Connector) -> (ServerStream<Duple
 
 fn name_of_server(stream: &ClientStream<DuplexStream>) -> Option<String> {
     stream.get_ref().1.peer_certificates().and_then(|chain| common_name(chain.first()?))
+}
+
+/// The certificate can have expired since the last connection.
+#[tokio::test]
+async fn a_caller_presents_its_certificate_for_each_connection() {
+    let authority = Authority::new();
+    authority.sign("anna", 1, Validity::Now);
+    for (callers, second) in [(Callers::Anyone, HandshakeKind::Resumed), (authority.certified(), HandshakeKind::Full)] {
+        let acceptor = Acceptor::new(authority.server("anna", callers)).expect("files");
+        let connector = Connector::new(authority.client(Some("anna"))).expect("files");
+        for kind in [HandshakeKind::Full, second] {
+            let (mut served, mut calling) = open(&acceptor, &connector).await;
+            // The caller gets its tickets with the first read.
+            served.write_u8(1).await.expect("written");
+            calling.read_u8().await.expect("read");
+            assert_eq!(served.get_ref().1.handshake_kind(), Some(kind));
+        }
+    }
 }
 
 #[tokio::test(start_paused = true)]
