@@ -17,7 +17,6 @@ use tokio::sync::{Notify, watch as latest};
 use tokio::time::{Instant, timeout};
 use watch::{HubHandle, WatchStream};
 
-use crate::auth::ATTEMPTS_MAX;
 use crate::auth::authentication::{Authentication, ReadPermission};
 use crate::claims::give_ups::GiveUps;
 use crate::claims::waiters::WaitersHandle;
@@ -36,6 +35,9 @@ use crate::memory_budget::MemoryReservation;
 use crate::metrics::Metrics;
 use crate::request_size::{self, ANSWER_BYTES_MAX, LARGE_KIB};
 use crate::traffic::Traffic;
+
+/// Maximum number of attempts of a write while users or roles change.
+const ATTEMPTS_MAX: usize = 8;
 
 /// Maximum number of keys that a range reads on the thread of its request; fewer if their values are long. Other requests wait for that, a
 /// fraction of a millisecond. Moving the read to another thread costs as much as reading a hundred keys.

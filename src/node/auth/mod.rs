@@ -25,8 +25,8 @@ use crate::auth::passwords::LoginPriority;
 use crate::error::{Error, Unavailable};
 use crate::sub_handles::AccessControl;
 
-/// Maximum number of attempts of a login or a write while users or roles change.
-pub(crate) const ATTEMPTS_MAX: usize = 8;
+/// Maximum number of attempts of a login while users or roles change.
+const ATTEMPTS_MAX: usize = 8;
 
 /// Longest time for which a member tries to catch up before it refuses a user.
 const CATCH_UP_MAX: Duration = Duration::from_secs(2);
