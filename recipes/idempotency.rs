@@ -139,11 +139,15 @@ impl Idempotent {
             let outcome = stored.outcome(ledger)?;
             if let (Some(command), Outcome::OpenSession(SessionOutcome::Opened { lease, .. })) =
                 (&self.command, &outcome)
-                && let Some(command) = asked_again(command, (!ledger.is_foreign(*lease)).then_some(*lease), generation)
             {
-                // A client that may write the record can name any session there.
-                ledger.permit(command.permission().owner)?;
-                return apply(&command, ledger).map(IdempotentOutcome::First);
+                let lease = may_have_opened(command, *lease, ledger)?.then_some(*lease);
+                if let Some(command) = asked_again(command, lease, generation) {
+                    ledger.permit(command.permission().owner)?;
+                    return apply(&command, ledger).map(IdempotentOutcome::First);
+                }
+                if lease.is_none() {
+                    return Ok(IdempotentOutcome::Reused);
+                }
             }
             return Ok(IdempotentOutcome::Before { revision, outcome });
         }
@@ -270,11 +274,34 @@ fn opened_beside(command: &Command) -> Option<(&OpenSession, &Bytes)> {
     }
 }
 
+/// Whether an earlier arrival of `command` can have opened the session `lease`. A client that may write the stored outcome
+/// can name any lease there. So an existing lease must belong to the proposer, and have its record in the command's namespace.
+fn may_have_opened<L: Ledger>(command: &Command, lease: LeaseId, ledger: &mut L) -> Result<bool, L::Fault> {
+    if ledger.lease_ttl(lease).is_none() {
+        return Ok(true);
+    }
+    if !ledger.owns_lease(lease) {
+        return Ok(false);
+    }
+    let open = match command {
+        Command::OpenSession(open) => Some(open),
+        command => opened_beside(command).map(|(open, _)| open),
+    };
+    let Some(OpenSession { lease: opened, record: Some(record), .. }) = open else { return Ok(true) };
+    let key = renamed(&record.key, *opened, lease);
+    Ok(ledger.as_member(|ledger| ledger.get(&key))?.is_some_and(|record| record.lease == lease))
+}
+
+/// The same key for the session `to`, if `key` is named after the session `from`.
+fn renamed(key: &Bytes, from: LeaseId, to: LeaseId) -> Bytes {
+    key.strip_suffix(&*contender_key(b"", from)).map_or_else(|| key.clone(), |folder| contender_key(folder, to))
+}
+
 /// The command that requests a place again, now for the existing session. At a cyclic barrier it names the generation
 /// at which the party arrived.
 ///
-/// `lease` is `None` if the session has ended and another client has taken its id. The command then names the session
-/// that it would have opened. That one does not exist either, so the outcome is that of an ended session.
+/// `lease` is `None` if the stored id names another session. The command then names the session
+/// that it would have opened. That one does not exist, so the outcome is that of an ended session.
 fn asked_again(command: &Command, lease: Option<LeaseId>, generation: Option<u64>) -> Option<Command> {
     let mut command = command.clone();
     if let Command::Arrive(arrive) = &mut command {
@@ -285,10 +312,8 @@ fn asked_again(command: &Command, lease: Option<LeaseId>, generation: Option<u64
     let lease = lease.unwrap_or(opened);
     *session = Session::Existing(lease);
     // A separate record of a claim is named after its session.
-    if let Command::Claim(Claim { record: Some(record), .. }) = &mut command
-        && let Some(records) = record.strip_suffix(&*contender_key(b"", opened))
-    {
-        *record = contender_key(records, lease);
+    if let Command::Claim(Claim { record: Some(record), .. }) = &mut command {
+        *record = renamed(record, opened, lease);
     }
     Some(command)
 }

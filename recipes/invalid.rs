@@ -61,9 +61,10 @@ pub enum Invalid {
     #[error("a key is written twice")]
     WrittenTwice,
     /// A plan has 1 to 64 steps; a rollout with a start time may have none. Each step has a percentage from 1 to 100 or
-    /// 1 to 64 labels, and needs at least one acknowledgement.
+    /// 1 to 64 labels, and needs at least one acknowledgement. The labels of all steps have at most 16 KiB.
     #[error(
-        "a rollout has 1 to 64 steps, each of 1 to 100 percent or of 1 to 64 labels, and of at least one acknowledgement"
+        "a rollout has 1 to 64 steps, each of 1 to 100 percent or of 1 to 64 labels, and of at least one acknowledgement; \
+         all labels have at most 16 KiB"
     )]
     BadPlan,
     /// Only commands whose outcome is stored can be idempotent.

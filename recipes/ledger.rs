@@ -117,6 +117,11 @@ pub trait Ledger {
         false
     }
 
+    /// Whether the proposer owns this existing lease.
+    fn owns_lease(&self, _id: LeaseId) -> bool {
+        true
+    }
+
     /// Whether the lease ends with this key.
     fn ends_with(&self, id: LeaseId, key: &Bytes) -> bool;
 

@@ -8,7 +8,7 @@
 //! The remaining keys are marked as ended. A lock that is released, or whose session is closed, is free at once.
 
 use bytes::Bytes;
-use model::{KeyValue, LeaseId};
+use model::{KeyValue, LeaseId, namespace_of};
 use serde::{Deserialize, Serialize};
 
 use crate::claim_record::{CLAIM_BOUND, ENDED};
@@ -60,12 +60,12 @@ impl LockDelay {
     }
 }
 
-/// Whether `key` is the record of the session `lease`.
+/// Whether `key` is the record of the session `lease`. A claim on a lock with the name `_sessions` is no record.
 #[must_use]
 pub fn is_session_record(key: &[u8], lease: LeaseId) -> bool {
-    let folder_end = key.iter().rposition(|byte| *byte == b'/').map_or(0, |slash| slash + 1);
+    let folder = &SESSION_RECORDS.as_bytes()[1..];
     // A lease can have a million keys, so most of them are recognised without memory.
-    key[..folder_end].ends_with(SESSION_RECORDS.as_bytes()) && contender_key(&key[..folder_end], lease) == key
+    namespace_of(key).is_some_and(|(_, rest)| rest.starts_with(folder) && contender_key(folder, lease) == *rest)
 }
 
 /// Whether the settings in the record of a session count. No recipe rewrites a record. A client can do that without the right

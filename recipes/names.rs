@@ -24,7 +24,7 @@ const NAME_BYTES_MAX: usize = 512;
 const DEFAULT_NAMESPACE: &str = "default";
 
 /// The namespace in which names are prefixes of etcd keys.
-pub(crate) const VERBATIM_NAMESPACE: &str = "-";
+pub const VERBATIM_NAMESPACE: &str = "-";
 
 /// The folder of the notices to sessions in a namespace.
 pub const NOTICES: &str = "_notices/";

@@ -468,6 +468,9 @@ pub struct RenewLeasesRequest {
     /// Ids of the leases.
     #[prost(int64, repeated, tag = "2")]
     pub ids: ::prost::alloc::vec::Vec<i64>,
+    /// Whether the sender has checked the rights of the clients. While authentication is on, the leader refuses other calls.
+    #[prost(bool, tag = "3")]
+    pub is_checked: bool,
 }
 /// The leader's answer to keepalives.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -484,7 +487,7 @@ pub mod renew_leases_response {
         /// The renewed leases.
         #[prost(message, tag = "1")]
         Renewed(super::RenewedLeases),
-        /// The called member is not the leader, or no quorum follows it. It renewed nothing.
+        /// The called member is not the leader, no quorum follows it, or it refuses the unchecked call. It renewed nothing.
         #[prost(message, tag = "2")]
         NotLeader(super::NotLeader),
     }

@@ -21,6 +21,12 @@ use crate::{Ledger, RecordBound};
 /// Maximum number of a plan's steps, and of a step's labels.
 const PARTS_MAX: usize = 64;
 
+/// Maximum size of all selectors of a plan in bytes. Each report rewrites the rollout, and each stream then parses it.
+const SELECTORS_BYTES_MAX: usize = 16 * 1024;
+
+/// Size of a label in a selector, beside its name and its value.
+const LABEL_BYTES: usize = 8;
+
 /// Number of earlier rollouts' acknowledgements that are deleted with each new one. Two for each new one, so that their
 /// number falls.
 const FORGOTTEN_MAX: usize = 2;
@@ -31,7 +37,7 @@ const FORGOTTEN_BYTES_MAX: usize = 1024 * 1024;
 /// Maximum size of the fields before a rollout's `step`. The label is the only long one.
 const HEAD_BYTES_MAX: usize = 2048;
 
-/// Bound of a rollout. The largest one has 64 steps with 64 labels each, and the keys of the items of two releases.
+/// Bound of a rollout. The largest one has 64 steps with their selectors, and the keys of the items of two releases.
 const ROLLOUT_BOUND: RecordBound = RecordBound { bytes: usize::MAX, values: 32 * 1024 };
 
 /// Plan of a rollout.
@@ -219,7 +225,12 @@ impl Plan {
             };
             scope && step.min_acks >= 1
         };
-        let is_plan = self.steps.len() <= PARTS_MAX && self.steps.iter().all(fits);
+        let size = |step: &Step| match &step.scope {
+            Scope::Percent(_) => 0,
+            Scope::Selector(labels) => labels.iter().map(|(name, value)| LABEL_BYTES + name.len() + value.len()).sum(),
+        };
+        let is_small = self.steps.iter().map(size).sum::<usize>() <= SELECTORS_BYTES_MAX;
+        let is_plan = self.steps.len() <= PARTS_MAX && is_small && self.steps.iter().all(fits);
         if is_plan { Ok(()) } else { Err(Invalid::BadPlan) }
     }
 

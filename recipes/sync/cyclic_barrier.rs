@@ -17,8 +17,8 @@ use crate::invalid::{Invalid, check_key};
 use crate::permission::RequiredPermission;
 use crate::{Ledger, Session, contender_key};
 
-/// Maximum number of parties of a generation: all are deleted in one revision, while other writes wait.
-const PARTIES_MAX: u32 = 10_000;
+/// Maximum number of parties of a generation: all are deleted in one revision with their sessions, while other writes wait.
+const PARTIES_MAX: u32 = 4_000;
 
 /// Arrives at a barrier, or returns the state of the generation for which the session already waits.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -27,7 +27,7 @@ pub struct Arrive {
     pub prefix: Bytes,
     /// The party.
     pub session: Session,
-    /// Number of parties that trip the barrier: 1 to 10,000, and equal for all parties of a generation.
+    /// Number of parties that trip the barrier: 1 to 4,000, and equal for all parties of a generation.
     pub parties: u32,
     /// The expected generation; `None` is the present one.
     pub generation: Option<u64>,

@@ -2,7 +2,7 @@
 //! other request. And one write can give such a message to thousands of streams.
 //!
 //! So a stream does not pass a large message to tonic, which would encode it at once, and keep its buffer until the
-//! stream ends. A task encodes it within the memory of the client's address and at the pace of its user, and the body
+//! stream ends. A task encodes it within the memory of the request's account and at the pace of its user, and the body
 //! of the response takes the result. It is a separate task, because the stream of a client that does not read is not
 //! polled, and would keep its turn.
 //!
@@ -29,7 +29,8 @@ use tokio_util::task::AbortOnDropHandle;
 use tonic::codec::{CompressionEncoding, EncodeBody, EncodeBuf, Encoder};
 use tonic::{Extensions, Response, Status};
 
-use crate::connection::response_memory::{LargeShare, ResponseMemory, TurnOfLarge};
+use crate::connection::account::Account;
+use crate::connection::response_memory::TurnOfLarge;
 use crate::gateway::JsonLines;
 use crate::user_pace::{LargeTurn, Pace, Paces, WAKE_WORK};
 
@@ -66,8 +67,9 @@ pub(crate) struct LargeMessages(Arc<Shared>);
 
 #[derive(Debug)]
 struct Shared {
-    memory: ResponseMemory,
-    user: Mutex<User>,
+    account: Account,
+    /// The pace of the user.
+    pace: Mutex<Arc<Pace>>,
     /// Whether the user is authenticated.
     has_name: AtomicBool,
     compression: Option<CompressionEncoding>,
@@ -76,13 +78,6 @@ struct Shared {
     /// Whether `encoded` waits for the body. With it, a stream of small messages takes no lock.
     is_ready: AtomicBool,
     encoded: Mutex<Bytes>,
-}
-
-/// State that the streams of a user share.
-#[derive(Clone, Debug)]
-struct User {
-    pace: Arc<Pace>,
-    share: Arc<LargeShare>,
 }
 
 /// Encodes messages for tonic, which frames and compresses them.
@@ -100,11 +95,10 @@ impl LargeAnswer {
 impl LargeMessages {
     /// The way for the answers to a request with these extensions. Its client is not identified yet.
     pub(crate) fn new(extensions: &Extensions, compression: Option<CompressionEncoding>, paces: &Paces) -> Self {
-        let memory = extensions.get::<ResponseMemory>().cloned().unwrap_or_default();
         Self(Arc::new(Shared {
-            user: Mutex::new(User { pace: paces.of(""), share: memory.share_of("") }),
+            account: extensions.get::<Account>().cloned().unwrap_or_default(),
+            pace: Mutex::new(paces.of("")),
             has_name: AtomicBool::new(false),
-            memory,
             compression,
             json: extensions.get::<JsonLines>().cloned(),
             is_ready: AtomicBool::new(false),
@@ -115,9 +109,9 @@ impl LargeMessages {
     /// Sets the user of a stream that has identified it.
     pub(crate) fn set_user(&self, paces: &Paces, user: &str) {
         self.0.has_name.store(!user.is_empty(), Ordering::Relaxed);
-        let user = User { pace: paces.of(user), share: self.0.memory.share_of(user) };
-        user.pace.queue_wakes();
-        *self.0.user.lock() = user;
+        let pace = paces.of(user);
+        pace.queue_wakes();
+        *self.0.pace.lock() = pace;
     }
 
     /// Whether a message has to take this way.
@@ -162,7 +156,7 @@ impl LargeMessages {
 
     /// Waits until the pace of the user allows this work.
     pub(crate) async fn pace(&self, work: Duration) {
-        let pace = Arc::clone(&self.0.user.lock().pace);
+        let pace = Arc::clone(&self.0.pace.lock());
         pace.announce_for_stream(work).await;
     }
 
@@ -180,13 +174,11 @@ impl LargeMessages {
         &self,
         make: impl FnOnce() -> VecDeque<M> + Send + 'static,
     ) -> Result<usize, Status> {
-        let (shared, User { pace, share }) = (Arc::clone(&self.0), self.0.user.lock().clone());
+        let (shared, pace) = (Arc::clone(&self.0), Arc::clone(&self.0.pace.lock()));
         let encoding = AbortOnDropHandle::new(tokio::spawn(async move {
-            // A message waits for the share of its user without the turn of the address, which other users need.
-            let turn_of_user = share.turn().await;
             let (paced, turn) = shared.turns(&pace).await;
             let (count, encoded) = paced.run(async { shared.encode(make(), &pace).await }).await?;
-            Ok::<_, Status>((count, turn_of_user.admit(turn.admit(encoded).await).await))
+            Ok::<_, Status>((count, turn.admit(encoded).await))
         }));
         let (count, encoded) = encoding.await.map_err(|_| Status::internal("a message was not encoded"))??;
         *self.0.encoded.lock() = encoded;
@@ -204,16 +196,17 @@ impl LargeMessages {
 }
 
 impl Shared {
-    /// Waits for the pace of the user, and then for the turn of the address, which other users need.
+    /// Waits for the pace of the user, and then for the turn of its pool at this address.
     async fn turns<'a>(&'a self, pace: &'a Pace) -> (LargeTurn<'a>, TurnOfLarge<'a>) {
+        let memory = self.account.responses();
         loop {
             let paced = pace.large_turn().await;
-            if let Ok(turn) = timeout(ADDRESS_WAIT_MAX, self.memory.turn_of_large()).await {
+            if let Ok(turn) = timeout(ADDRESS_WAIT_MAX, memory.turn_of_large()).await {
                 return (paced, turn);
             }
             // The clients of this address may never read. The user needs its turn at other addresses.
             drop(paced);
-            drop(self.memory.turn_of_large().await);
+            drop(memory.turn_of_large().await);
         }
     }
 
@@ -278,6 +271,7 @@ mod tests {
     use futures::FutureExt;
 
     use super::*;
+    use crate::connection::account::AddressMemory;
 
     /// The bytes of a large message, as the body of its stream takes them.
     async fn taken(large: LargeMessages) -> Bytes {
@@ -291,30 +285,33 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_user_who_does_not_read_holds_up_no_other_user_of_the_address() {
-        let (paces, mut address, patience) = (Paces::default(), Extensions::new(), Duration::from_secs(60));
-        address.insert(ResponseMemory::new(20 * LARGE_BYTES));
+        let (paces, address, patience) = (Paces::default(), AddressMemory::default(), Duration::from_secs(60));
         let stream = |user: &str| {
-            let large = LargeMessages::new(&address, None, &paces);
+            let mut extensions = Extensions::new();
+            extensions.insert(address.of_user(user));
+            let large = LargeMessages::new(&extensions, None, &paces);
             large.set_user(&paces, user);
             tokio::spawn(taken(large))
         };
-        let mut unread = pin!(futures::future::join_all((0..20).map(|_| stream("slow"))));
-        assert!(timeout(patience, &mut unread).await.is_err());
+        // A message keeps this turn while the share is full.
+        let slow = address.of_user("slow");
+        let _full = slow.responses().turn_of_large().await;
+        assert!(timeout(patience, stream("slow")).await.is_err());
         timeout(patience, stream("other")).await.expect("room for another user").unwrap();
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_message_keeps_neither_turn_while_it_waits_long_for_the_other() {
-        let (paces, memory, patience) = (Paces::default(), ResponseMemory::default(), Duration::from_secs(60));
+        let (paces, account, patience) = (Paces::default(), Account::default(), Duration::from_secs(60));
         let mut address = Extensions::new();
-        address.insert(memory.clone());
+        address.insert(account.clone());
         let large = LargeMessages::new(&address, None, &paces);
         large.set_user(&paces, "busy");
         let pace = paces.of("busy");
         let of_user = pace.large_turn().await;
         let mut waiting = tokio::spawn(taken(large));
         assert!(timeout(patience, &mut waiting).await.is_err());
-        let of_address = timeout(patience, memory.turn_of_large()).await.expect("the turn of the address");
+        let of_address = timeout(patience, account.responses().turn_of_large()).await.expect("the turn of the address");
         drop(of_user);
         drop(timeout(patience, pace.large_turn()).await.expect("the turn of the user"));
         drop(of_address);
@@ -327,7 +324,7 @@ mod tests {
         let (paces, made) = (Paces::default(), Arc::new(AtomicUsize::new(0)));
         let address = || {
             let mut extensions = Extensions::new();
-            extensions.insert(ResponseMemory::new(3 * LARGE_BYTES));
+            extensions.insert(Account::with_limit(3 * LARGE_BYTES));
             extensions
         };
         // The bytes of a new stream, as its body takes them.

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use axum::response::IntoResponse;
-use bytes::Buf;
+use bytes::{Buf, Bytes};
 use futures::future::BoxFuture;
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, Method, Request, Response, StatusCode, Uri, Version};
@@ -16,15 +16,17 @@ use http_body::{Body, Frame, SizeHint};
 use http_body_util::Either;
 use hyper::body::Incoming;
 use hyper::service::Service;
-use node::{Handle, MemoryReservation};
+use node::Handle;
 use prometheus_client::metrics::counter::Counter;
 use tonic::Status;
 use tower::Service as _;
 
 use crate::auth::caller::Caller;
+use crate::auth::{AccessTokens, Credentials};
+use crate::connection::account::{Account, Charge};
 use crate::connection::activity::{ActiveRequest, Activity};
 use crate::connection::admission::is_one_too_many;
-use crate::connection::request_memory::{MemoryShare, RequestMemory, RequestMemoryExceeded};
+use crate::connection::request_memory::{MemoryShare, RequestMemory};
 use crate::connection::response_memory::{LIMIT_REACHED, Sending};
 use crate::connection::unread_body;
 use crate::error::too_many_requests;
@@ -53,6 +55,7 @@ struct Routes {
     monitoring: axum::Router,
     traffic: Traffic,
     traces: Option<Traces>,
+    access_tokens: Option<AccessTokens>,
     message_bytes_max: usize,
 }
 
@@ -67,7 +70,9 @@ impl RequestRouter {
         options: &Options,
     ) -> Self {
         let (traces, message_bytes_max) = (options.traces.clone(), options.message_bytes_max);
-        let routes = Arc::new(Routes { handle, grpc, http, monitoring, traffic, traces, message_bytes_max });
+        let access_tokens = options.access_tokens.clone();
+        let routes =
+            Arc::new(Routes { handle, grpc, http, monitoring, traffic, traces, access_tokens, message_bytes_max });
         Self { routes, apis: ServedApis::default(), caller: Caller::default() }
     }
 
@@ -90,6 +95,32 @@ impl RequestRouter {
     pub(crate) fn to(self, caller: Caller) -> Self {
         Self { caller, ..self }
     }
+
+    /// The account of a request with these headers, while authentication is on.
+    fn account(&self, headers: &HeaderMap) -> Account {
+        let Caller { certificate, memory, activity, .. } = &self.caller;
+        let Routes { handle, access_tokens, .. } = &*self.routes;
+        match Credentials::cached_user(headers, certificate.as_ref(), handle, access_tokens.as_ref()) {
+            Some(user) => memory.of_user(&user),
+            None => memory.anonymous(activity),
+        }
+    }
+
+    /// The check of the token of a request that the anonymous pools refuse. It puts a valid token into the cache, so that
+    /// the next attempt counts for its user.
+    fn late_check(&self, headers: &HeaderMap) -> Option<BoxFuture<'static, ()>> {
+        let (turn, credentials) = (self.caller.activity.late_check()?, Credentials::of_head(headers)?);
+        let routes = Arc::clone(&self.routes);
+        Some(Box::pin(async move {
+            let _turn = turn;
+            if credentials.token_grant(&routes.handle, routes.access_tokens.as_ref()).await.is_none() {
+                // The request is refused in any case.
+                let _ = credentials.identify(&routes.handle).await;
+            }
+            // A forged signature costs up to milliseconds, so other tasks run before the next check.
+            tokio::task::yield_now().await;
+        }))
+    }
 }
 
 impl std::fmt::Debug for RequestRouter {
@@ -106,28 +137,29 @@ impl Service<Request<Incoming>> for RequestRouter {
     fn call(&self, mut request: Request<Incoming>) -> Answer {
         let routes = &*self.routes;
         let needs_authentication = self.needs_authentication();
-        self.caller.mark(&mut request, needs_authentication);
-        let (request_memory, response_memory) = self.caller.memory.of(&self.caller.activity);
-        let active_request = self.caller.activity.begin().counted(request_memory);
-        let part = response_memory.of_request(needs_authentication);
+        let account = if needs_authentication {
+            self.account(request.headers())
+        } else {
+            self.caller.memory.without_authentication()
+        };
+        self.caller.mark(&mut request, needs_authentication, &account);
+        let active_request = Some(self.caller.activity.begin());
+        let (charge, request_memory) = (account.charge(needs_authentication), account.requests());
         let speaks_grpc = matches!(self.apis, ServedApis::Everything | ServedApis::Grpc) && is_grpc(&request);
         let protocol = if speaks_grpc { Protocol::Grpc } else { Protocol::Http };
         let span = routes.traces.as_ref().and_then(|traces| traces.begin(&request, protocol));
-        let is_probe = ops::is_probe(request.uri().path());
-        let response = if part.is_err() && !is_probe {
+        let share = if speaks_grpc { request_memory.of_call() } else { None };
+        let is_full = charge.is_none() && !ops::is_probe(request.uri().path());
+        let is_refused = is_full || (speaks_grpc && share.is_none());
+        let check = if is_refused && account.began_anonymous() { self.late_check(request.headers()) } else { None };
+        let response = if is_full {
             routes.refuse(request.uri().path(), speaks_grpc)
         } else if speaks_grpc {
-            routes.call_grpc(
-                request,
-                active_request.as_ref().and_then(|active_request| active_request.share_of_messages(request_memory)),
-                request_memory,
-            )
-        } else if active_request.is_some() || is_probe {
-            routes.call_http(request, self.apis, request_memory)
+            routes.call_grpc(request, share, &request_memory)
         } else {
-            Pending::Http(Box::pin(std::future::ready(Ok(too_much(&RequestMemoryExceeded.to_string())))))
+            routes.call_http(request, self.apis, &request_memory)
         };
-        Answer { response, span, active_request, part: part.ok() }
+        Answer { check, response, span, active_request, charge }
     }
 }
 
@@ -235,11 +267,13 @@ fn is_grpc<B>(request: &Request<B>) -> bool {
 
 /// A pending response.
 pub(crate) struct Answer {
+    /// The check of a token that runs before a refusal.
+    check: Option<BoxFuture<'static, ()>>,
     response: Pending,
     span: Option<RequestSpan>,
     active_request: Option<ActiveRequest>,
     /// The memory of the request. `None`: the request is refused, because its address has reached the limit.
-    part: Option<MemoryReservation>,
+    charge: Option<Charge>,
 }
 
 enum Pending {
@@ -251,6 +285,10 @@ impl Future for Answer {
     type Output = Result<Response<ResponseBody>, Infallible>;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
+        if let Some(check) = &mut self.check {
+            ready!(check.as_mut().poll(cx));
+            self.check = None;
+        }
         let response = match &mut self.response {
             Pending::Grpc { path, response, sent } => response
                 .as_mut()
@@ -258,7 +296,7 @@ impl Future for Answer {
                 .map_ok(|response| Outbound::of(with_reason(path, response), sent.clone()).map(Content::Left)),
             Pending::Http(answer) => answer.as_mut().poll(cx).map_ok(|response| response.map(Content::Right)),
         };
-        self.active_request.iter_mut().for_each(ActiveRequest::settle);
+        self.charge.iter_mut().for_each(Charge::settle);
         let response = ready!(response)?;
         let (mut span, active_request) = (self.span.take(), self.active_request.take());
         if let Some(span) = &mut span {
@@ -267,9 +305,15 @@ impl Future for Answer {
                 Content::Right(_) => span.answered(response.status()),
             }
         }
-        let part = self.part.take();
-        let response =
-            response.map(|content| ResponseBody { content, next: None, is_over: false, span, active_request, part });
+        let charge = self.charge.take();
+        let response = response.map(|content| ResponseBody {
+            content,
+            next: None,
+            is_over: false,
+            span,
+            _active_request: active_request,
+            charge,
+        });
         Poll::Ready(Ok(begun(response, cx)))
     }
 }
@@ -286,7 +330,7 @@ fn begun(mut response: Response<ResponseBody>, cx: &mut Context<'_>) -> Response
     body.is_over |= next.is_none();
     body.next = next;
     if is_refused {
-        body.next = Some(Ok(Frame::data(Sending::new(LIMIT_REACHED.into(), None))));
+        body.next = Some(Ok(Frame::data(Sending::free(LIMIT_REACHED.into()))));
         *response.status_mut() = StatusCode::TOO_MANY_REQUESTS;
         response.headers_mut().clear();
     }
@@ -304,9 +348,9 @@ pub(crate) struct ResponseBody {
     /// The span ends with the response.
     span: Option<RequestSpan>,
     /// The request is in progress until the response ends.
-    active_request: Option<ActiveRequest>,
+    _active_request: Option<ActiveRequest>,
     /// The memory of the request, which counts until the response ends.
-    part: Option<MemoryReservation>,
+    charge: Option<Charge>,
 }
 
 /// The content of a gRPC or HTTP response.
@@ -315,17 +359,18 @@ type Content = Either<Outbound<tonic::body::Body>, axum::body::Body>;
 impl ResponseBody {
     fn poll_content(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Sending>, Error>>> {
         let frame = Pin::new(&mut self.content).poll_frame(cx);
-        self.active_request.iter_mut().for_each(ActiveRequest::settle);
+        self.charge.iter_mut().for_each(Charge::settle);
         let Some(frame) = ready!(frame) else { return Poll::Ready(None) };
-        let mut part = self.part.as_ref().map(MemoryReservation::another);
-        if let Ok(frame) = &frame
-            && let Some(data) = frame.data_ref()
-            && part.as_mut().is_some_and(|part| part.grow(data.len()).is_err())
-        {
-            self.is_over = true;
-            return Poll::Ready(Some(refusal(&self.content)));
-        }
-        Poll::Ready(Some(frame.map(|frame| frame.map_data(|bytes| Sending::new(bytes, part)))))
+        let counted = frame.map(|frame| {
+            frame.map_data(|bytes| {
+                let Some(charge) = &mut self.charge else { return Sending::free(bytes) };
+                charge.sending(bytes).unwrap_or_else(|| {
+                    self.is_over = true;
+                    Sending::free(Bytes::new())
+                })
+            })
+        });
+        Poll::Ready(Some(if self.is_over { refusal(&self.content) } else { counted }))
     }
 }
 
@@ -389,12 +434,10 @@ mod tests {
     use std::task::Waker;
     use std::time::Duration;
 
-    use bytes::Bytes;
     use http_body_util::BodyExt;
     use hyper_util::rt::{TokioExecutor, TokioIo};
 
     use super::*;
-    use crate::connection::response_memory::ResponseMemory;
 
     fn request(version: Version, method: Method, content_type: &'static str) -> Request<()> {
         let request = Request::builder().version(version).method(method).header(CONTENT_TYPE, content_type);
@@ -403,10 +446,11 @@ mod tests {
 
     #[tokio::test]
     async fn answers_that_nobody_reads_are_bounded() {
-        let memory = ResponseMemory::new(10);
+        // Two requests count as 8 KiB each, so 10 bytes are left for their answers.
+        let account = Account::with_limit(16 * 1024 + 10);
         let answer = |text: &'static str| {
-            let (content, part) = (Content::Right(text.into()), Some(memory.part()));
-            let body = ResponseBody { content, next: None, is_over: false, span: None, active_request: None, part };
+            let (content, charge) = (Content::Right(text.into()), account.charge(false));
+            let body = ResponseBody { content, next: None, is_over: false, span: None, _active_request: None, charge };
             begun(Response::new(body), &mut Context::from_waker(Waker::noop()))
         };
         let read = async |answer: Response<ResponseBody>| {

@@ -88,6 +88,12 @@ impl<T> Issuers<T> {
         Ok(Self(Arc::new(Shared { issuers, make: Box::new(make), cached: Mutex::default() })))
     }
 
+    /// Returns the converted token, if it is in the cache. Verifies no signature.
+    #[must_use]
+    pub fn cached(&self, token: &str) -> Option<Arc<T>> {
+        self.0.cached(&Sha256::digest(token).into())
+    }
+
     /// Returns the converted token. Returns `None` if the token names none of the issuers, so that another check may
     /// apply.
     ///

@@ -161,6 +161,13 @@ impl Identity {
         lease_owner.strip_prefix(&*self.owner()).is_some_and(|digest| digest.len() == digits)
     }
 
+    /// The [owner](Self::owner) in a [lease owner](Self::lease_owner), without the hash of a token's rights.
+    #[must_use]
+    pub fn owner_in(lease_owner: &str) -> &str {
+        let digits = if lease_owner.starts_with('\0') { DIGEST_DIGITS } else { 0 };
+        lease_owner.len().checked_sub(digits).and_then(|end| lease_owner.get(..end)).unwrap_or(lease_owner)
+    }
+
     /// Whether it is a user of the auth store.
     #[must_use]
     pub const fn is_user(&self) -> bool {

@@ -71,6 +71,9 @@ pub enum Rejection {
     /// The TTL is above 9,000,000,000 seconds.
     #[error("etcdserver: too large lease TTL")]
     LeaseTtlTooLarge,
+    /// The user has the maximum number of leases and sessions. Revoke some, or wait until they expire.
+    #[error("leases of a user limit reached")]
+    TooManyLeases,
     /// Authentication cannot be enabled without the user `root`. Add it first.
     #[error("etcdserver: root user does not exist")]
     RootUserNotExist,

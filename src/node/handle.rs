@@ -9,7 +9,7 @@ use bytes::Bytes;
 use consensus::{RaftMetrics, ReadIndexError, in_own_task};
 use model::{
     ClusterId, Command, DeleteRequest, DeleteResponse, Identity, Limits, LogIndex, MemberId, Op, PutRequest,
-    PutResponse, RangeRequest, RangeResponse, Rejection, Revision, Right, Rights, Term, TxnRequest, TxnResponse,
+    PutResponse, RangeRequest, RangeResponse, Revision, Right, Rights, Term, TxnRequest, TxnResponse,
 };
 use recipes::{Guard, InUse, Invalid, Recipe};
 use state::{Outcome, ReadError, Reader};
@@ -29,15 +29,12 @@ use crate::followed_keys::FollowedKeys;
 use crate::keyed_semaphore::KeyedSemaphore;
 use crate::leases::keeper::KeeperHandle;
 use crate::leases::session_streams::OpenStreams;
-use crate::long_requests::{LongRequests, wait_for_store};
+use crate::long_requests::LongRequests;
 use crate::maintenance::corruption::Comparison;
 use crate::memory_budget::MemoryReservation;
 use crate::metrics::Metrics;
 use crate::request_size::{self, ANSWER_BYTES_MAX, LARGE_KIB};
 use crate::traffic::Traffic;
-
-/// Maximum number of attempts of a write while users or roles change.
-const ATTEMPTS_MAX: usize = 8;
 
 /// Maximum number of keys that a range reads on the thread of its request; fewer if their values are long. Other requests wait for that, a
 /// fraction of a millisecond. Moving the read to another thread costs as much as reading a hundred keys.
@@ -104,7 +101,6 @@ pub(crate) struct Inner {
     pub(crate) session_streams: OpenStreams,
     pub(crate) long_reads: LongRequests,
     pub(crate) large_reads: LongRequests,
-    pub(crate) long_writes: LongRequests,
     pub(crate) followed_keys: FollowedKeys,
     pub(crate) defragment: Arc<Notify>,
     pub(crate) comparison: Comparison,
@@ -117,7 +113,7 @@ impl Handle {
     }
 
     /// Returns a handle whose writes happen only while these claims hold. Otherwise, they are refused with
-    /// [`Rejection::ClaimNotHeld`]. The claims are checked when the log entry of the write is applied.
+    /// [`model::Rejection::ClaimNotHeld`]. The claims are checked when the log entry of the write is applied.
     ///
     /// # Errors
     ///
@@ -412,58 +408,33 @@ impl Handle {
         };
         self.context().metrics.traffic.count_write();
         self.maintenance().admit_space(&command).await?;
-        let size = request_size::admit(&self.context().reader, &command, || self.is_root(&identity))?;
-        let size = size.saturating_add_unsigned(keys as u64);
-        let is_short = size < request_size::LONG && !request_size::scans_garbage(&self.context().reader, &command);
-        if is_short && !identity.is_user() {
-            return self.context().proposer.propose(identity, command).await;
+        // A refusal must not show the size of forbidden data, by its error or by its duration. So the rights to ranges come first.
+        if request_size::has_ranges(&command) {
+            self.auth().permit_command(&identity, &command).await?;
         }
-        // On the heap, so that the futures of all other writes stay small.
-        Box::pin(self.propose_with_retry(identity, command, is_short)).await
+        let Context { proposer, reader, .. } = self.context();
+        match request_size::admit(reader, &command, || self.is_root(&identity)) {
+            Ok(size)
+                if size.saturating_add_unsigned(keys as u64) < request_size::LONG
+                    && !request_size::scans_garbage(reader, &command) => {}
+            // On the heap, so that the futures of all other writes stay small.
+            admitted => return Box::pin(self.propose_large(identity, command, admitted.err())).await,
+        }
+        proposer.propose(identity, command).await
     }
 
-    /// Proposes a command again if users or roles changed before its entry. This member has applied that change when it gets the refusal.
-    async fn propose_with_retry(
+    /// Proposes a long command, or returns the `refusal` of its size. The rights come first, because the size can be that of another client's lease.
+    async fn propose_large(
         &self,
-        mut identity: Identity,
+        identity: Identity,
         command: Command,
-        is_short: bool,
+        refusal: Option<Error>,
     ) -> Result<(Revision, Outcome), Error> {
-        let propose = |identity, command| async move {
-            if is_short {
-                self.context().proposer.propose(identity, command).await
-            } else {
-                in_own_task(Box::pin(self.clone().propose_long(identity, command))).await
-            }
-        };
-        for _ in 1..ATTEMPTS_MAX {
-            match propose(identity.clone(), command.clone()).await {
-                Err(Error::Rejected(Rejection::AuthOldRevision)) => {}
-                answer => return answer,
-            }
-            identity = self.auth().refreshed(identity).ok_or(Rejection::AuthOldRevision)?;
-        }
-        propose(identity, command).await
-    }
-
-    /// Proposes a long write when it is the turn of its user. It waits for a shared permit, so it needs [its own task](in_own_task).
-    async fn propose_long(self, identity: Identity, command: Command) -> Result<(Revision, Outcome), Error> {
-        let turn = async {
-            let turn = self.inner.long_writes.acquire(&identity.user).await;
-            if !self.is_root(&identity) {
-                wait_for_store(&self.context().reader).await;
-            }
-            turn
-        };
-        let turn = timeout(self.inner.config.request_timeout(), turn).await;
-        let turn = turn.map_err(|_elapsed| Unavailable::TooManyRequests)??;
-        let proposer = Arc::clone(&self.context().proposer);
-        // The command continues after its client has hung up, and keeps its permit until the end.
-        let proposed = tokio::spawn(async move {
-            let _turn = turn;
-            proposer.propose(identity, command).await
-        });
-        proposed.await.unwrap_or(Err(Unavailable::Stopped.into()))
+        self.auth().permit_command(&identity, &command).await?;
+        refusal.map_or(Ok(()), Err)?;
+        let Context { proposer, reader, .. } = self.context();
+        let store = (!self.is_root(&identity)).then(|| reader.clone());
+        in_own_task(Box::pin(Arc::clone(proposer).propose_long(identity, command, store))).await
     }
 
     /// Whether the limits for long requests do not apply to a caller.

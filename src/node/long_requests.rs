@@ -12,6 +12,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use state::Reader;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::Instant;
 
 use crate::error::Unavailable;
 use crate::keyed_semaphore::KeyedSemaphore;
@@ -31,6 +32,9 @@ const LARGE_READS_MAX: usize = 2;
 
 /// Bytes that wait for a flush after a long write. Short writes leave half as many at most.
 const UNFLUSHED_BYTES_MAX: usize = 32 * 1024 * 1024;
+
+/// Longest wait for the store between the ends of two large leases. Leases must end even if the store cannot flush.
+pub(crate) const STORE_WAIT_MAX: Duration = Duration::from_secs(3);
 
 /// Interval of the checks whether the store has caught up.
 const CHECK_INTERVAL: Duration = Duration::from_millis(20);
@@ -78,6 +82,13 @@ pub(crate) async fn wait_for_store(reader: &Reader) {
     while reader.garbage() >= GARBAGE_MAX || reader.unflushed_bytes() > UNFLUSHED_BYTES_MAX {
         tokio::time::sleep(CHECK_INTERVAL).await;
     }
+}
+
+/// Pauses after the end of a lease with much data, which the member proposed at `begun`. Other writes get at least half of the time. Then it
+/// waits for `flushed`: if the next lease filled a memtable during a flush, all writes would wait for the disk.
+pub(crate) async fn pause_after(begun: Instant, flushed: impl Future<Output = ()>) {
+    tokio::time::sleep(begun.elapsed()).await;
+    let _late = tokio::time::timeout(STORE_WAIT_MAX, flushed).await;
 }
 
 /// Waits until no flush is in progress.
@@ -199,7 +210,7 @@ mod tests {
         for key in ["a", "b", "c"] {
             put(key).await;
         }
-        let turn = handle.inner().long_writes.acquire("").await.unwrap();
+        let turn = handle.context().proposer.long_writes.acquire("").await.unwrap();
         let all = DeleteRequest { range: KeyRange::prefix("".into()), prev_kv: false };
         let mut long = Box::pin(handle.delete(Identity::default(), all));
         assert!((&mut long).now_or_never().is_none());
@@ -207,7 +218,7 @@ mod tests {
         put("d").await;
         assert_eq!(handle.context().reader.range(&RangeRequest::new(KeyRange::prefix("".into()))).unwrap().count, 4);
         drop(turn);
-        let next = timeout(Duration::from_secs(60), handle.inner().long_writes.acquire("")).await;
+        let next = timeout(Duration::from_secs(60), handle.context().proposer.long_writes.acquire("")).await;
         drop(next.expect("a write that nobody polls keeps no turn"));
         assert_eq!(long.await.unwrap().deleted, 4);
         drop(handle);

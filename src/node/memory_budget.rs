@@ -41,7 +41,8 @@ impl MemoryBudget {
     }
 
     /// Whether a reservation exists.
-    pub(crate) fn is_in_use(&self) -> bool {
+    #[must_use]
+    pub fn is_in_use(&self) -> bool {
         Arc::strong_count(&self.used) > 1
     }
 }

@@ -39,7 +39,7 @@ impl AccessControl<'_> {
 }
 
 impl PermissionWatch {
-    /// The client. After a successful check, the identity counts as authenticated since the last change.
+    /// The client.
     #[must_use]
     pub const fn identity(&self) -> &Identity {
         &self.identity
@@ -61,11 +61,7 @@ impl PermissionWatch {
         {
             return outcome;
         }
-        let auth = self.handle.auth().current();
-        let outcome = auth.present_rights(&self.identity).and_then(needed);
-        if outcome.is_ok() && self.identity.is_user() {
-            self.identity.auth_revision = self.identity.auth_revision.max(auth.revision());
-        }
+        let outcome = self.handle.auth().current().present_rights(&self.identity).and_then(needed);
         self.last = Some((now, outcome));
         outcome
     }

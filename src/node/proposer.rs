@@ -7,12 +7,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use consensus::{Committed, ProposeError};
 use model::{Command, Identity, LogIndex, Proposal, Rejection, Revision, Term};
-use state::Outcome;
-use tokio::time::Instant;
+use state::{Outcome, Reader};
+use tokio::time::{Instant, timeout};
 
 use crate::config::Config;
 use crate::error::{Error, Unavailable};
 use crate::ids::{IdSource, WallClock};
+use crate::long_requests::{LongRequests, wait_for_store};
 use crate::metrics::Metrics;
 
 /// Proposes commands on behalf of this member and its clients.
@@ -21,6 +22,7 @@ pub(crate) struct Proposer {
     ids: IdSource,
     clock: WallClock,
     metrics: Arc<Metrics>,
+    pub(crate) long_writes: LongRequests,
     request_bytes_max: usize,
     request_timeout: Duration,
 }
@@ -34,7 +36,7 @@ impl Proposer {
         metrics: Arc<Metrics>,
     ) -> Self {
         let (request_bytes_max, request_timeout) = (config.request_bytes_max, config.request_timeout());
-        Self { consensus, ids, clock, metrics, request_bytes_max, request_timeout }
+        Self { consensus, ids, clock, metrics, long_writes: LongRequests::writes(), request_bytes_max, request_timeout }
     }
 
     pub(crate) fn ids(&self) -> &IdSource {
@@ -90,6 +92,34 @@ impl Proposer {
         let (payload, deadline) = self.prepare(identity, command)?;
         let committed = self.pending().end(self.consensus.propose(payload, deadline).await)?;
         Ok((committed.reply.revision, committed.reply.result?))
+    }
+
+    /// Proposes a long write when it is the turn of its user, and when `store`, if given, has caught up. It waits for a shared permit, so it
+    /// needs [its own task](consensus::in_own_task).
+    ///
+    /// # Errors
+    ///
+    /// As [`Proposer::propose`]; [`Unavailable::TooManyRequests`] if the turn does not come in time.
+    pub(crate) async fn propose_long(
+        self: Arc<Self>,
+        identity: Identity,
+        command: Command,
+        store: Option<Reader>,
+    ) -> Result<(Revision, Outcome), Error> {
+        let turn = async {
+            let turn = self.long_writes.acquire(&identity.user).await;
+            if let Some(store) = &store {
+                wait_for_store(store).await;
+            }
+            turn
+        };
+        let turn = timeout(self.request_timeout, turn).await.map_err(|_elapsed| Unavailable::TooManyRequests)??;
+        // The command continues after its client has hung up, and keeps its permit until the end.
+        let proposed = tokio::spawn(async move {
+            let _turn = turn;
+            self.propose(identity, command).await
+        });
+        proposed.await.unwrap_or(Err(Unavailable::Stopped.into()))
     }
 
     /// Encodes a proposal. Returns its bytes and its deadline.

@@ -19,8 +19,12 @@ const SIZE_MAX: i64 = if cfg!(test) { 10 } else { 100_000 };
 /// Maximum data in the ranges of one write, and on one lease, for all users, in KiB. Each member holds in memory what a write deletes.
 const KIB_MAX: i64 = if cfg!(test) { 20 } else { 2 * 1024 * 1024 };
 
-/// [Weight](DataSize::weight) of garbage from which the store removes it. A scan passes this much in about 0.15 s.
-pub(crate) const GARBAGE_MAX: i64 = if cfg!(test) { 5 } else { 400_000 };
+/// [Weight](DataSize::weight) of garbage from which the store removes it. A scan passes this much in 0.3 s on a slow machine. A write can pass
+/// it twice: in its ranges, and in the split of a block that it fills.
+pub(crate) const GARBAGE_MAX: i64 = if cfg!(test) { 5 } else { 200_000 };
+
+/// Weight of the garbage that a short write may pass meanwhile, in all its ranges together.
+const SCANNED_GARBAGE_MAX: i64 = 10_000;
 
 /// Size in KiB of a range whose read is large. Such reads take turns.
 pub(crate) const LARGE_KIB: i64 = 32 * 1024;
@@ -71,16 +75,26 @@ pub(crate) fn admit(reader: &Reader, command: &Command, is_root: impl Fn() -> bo
     }
 }
 
+/// Whether a write has a range with several keys.
+pub(crate) fn has_ranges(command: &Command) -> bool {
+    sum_of_ranges(command, &|range| i64::from(range.is_wide())) > 0
+}
+
 /// Whether a write scans garbage that the store is about to remove. It is long then, regardless of its size.
 pub(crate) fn scans_garbage(reader: &Reader, command: &Command) -> bool {
-    let has_garbage = |range: &KeyRange| {
-        range.is_wide() && reader.garbage() >= GARBAGE_MAX && !reader.skips_little(range, Revision::ZERO)
+    let garbage = |range: &KeyRange| {
+        if range.is_wide() && reader.garbage() >= GARBAGE_MAX { reader.garbage_within(range) } else { 0 }
     };
+    sum_of_ranges(command, &garbage) >= SCANNED_GARBAGE_MAX
+}
+
+/// Adds up a measure of all ranges of a command. Many ranges with little garbage take as long as one range with much garbage.
+fn sum_of_ranges(command: &Command, measure: &impl Fn(&KeyRange) -> i64) -> i64 {
     match command {
-        Command::Delete(delete) => has_garbage(&delete.range),
-        Command::Txn(txn) => txn.ranges().any(has_garbage),
-        Command::Guarded { command, .. } => scans_garbage(reader, command),
-        _ => false,
+        Command::Delete(delete) => measure(&delete.range),
+        Command::Txn(txn) => txn.ranges().map(measure).sum(),
+        Command::Guarded { command, .. } => sum_of_ranges(command, measure),
+        _ => 0,
     }
 }
 
@@ -172,7 +186,7 @@ fn on_lease(reader: &Reader, put: &PutRequest) -> DataSize {
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
-    use model::{DeleteRequest, Identity};
+    use model::{Access, AuthCommand, DeleteRequest, Identity, Permission, ROOT};
 
     use super::*;
     use crate::testing;
@@ -218,6 +232,52 @@ mod tests {
         assert_eq!(found, [true, false]);
         drop(handle);
         node.stop().await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn a_refusal_does_not_show_the_size_of_forbidden_data() {
+        let directory = tempfile::tempdir().unwrap();
+        let node = testing::start(directory.path().join("a")).await;
+        let (handle, anonymous) = (node.handle(), Identity::default);
+        let lease = handle.leases().grant(anonymous(), LeaseId::NONE, 600).await.unwrap().1;
+        for number in 0..=SIZE_MAX {
+            handle.put(anonymous(), put(format!("/victim/{number}"), b"", lease)).await.unwrap();
+        }
+        let (root, eve) = (|| ROOT.to_owned(), || "eve".to_owned());
+        let permission = Permission { access: Access::ReadWrite, range: KeyRange::prefix("/eve/".into()) };
+        for change in [
+            AuthCommand::UserAdd { name: eve(), password: None },
+            AuthCommand::RoleAdd { name: eve() },
+            AuthCommand::RoleGrantPermission { role: eve(), permission },
+            AuthCommand::UserGrantRole { user: eve(), role: eve() },
+            AuthCommand::UserAdd { name: root(), password: None },
+            AuthCommand::UserGrantRole { user: root(), role: root() },
+            AuthCommand::Enable,
+        ] {
+            handle.auth().change(anonymous(), change).await.unwrap();
+        }
+        let eve = Identity::of_user(eve(), handle.auth().current().revision());
+        let delete = |prefix: &'static str| DeleteRequest { range: KeyRange::prefix(prefix.into()), prev_kv: false };
+        for command in [
+            Command::Delete(delete("/empty/")),
+            Command::Delete(delete("/victim/")),
+            Command::Txn(TxnRequest { success: vec![Op::Delete(delete("/victim/"))], ..TxnRequest::default() }),
+            Command::Put(put("/eve/a".to_owned(), b"", lease)),
+            Command::LeaseRevoke { id: lease },
+        ] {
+            let refusal = handle.propose(eve.clone(), command.clone()).await.err();
+            assert_eq!(refusal, Some(Rejection::PermissionDenied.into()), "{command:?}");
+        }
+        handle.delete(eve, delete("/eve/")).await.unwrap();
+        drop(handle);
+        node.stop().await.unwrap();
+    }
+
+    #[test]
+    fn the_garbage_of_all_ranges_counts_together() {
+        let ranges = vec![Op::Range(RangeRequest::new(KeyRange::prefix("k".into()))); 128];
+        let txn = Command::Txn(TxnRequest { success: ranges, ..TxnRequest::default() });
+        assert_eq!(sum_of_ranges(&txn, &|_| 100), 12_800);
     }
 
     #[test]

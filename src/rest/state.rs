@@ -7,7 +7,7 @@ use std::sync::Arc;
 use api::{AccessTokens, Draining, FencingKeys, Paces, Requests, UserRates};
 use bytes::Bytes;
 use model::{Identity, KeyRange, KeyValue, RangeRequest, RangeResponse, Revision};
-use node::{Error, Handle};
+use node::{Error, Handle, MemoryReservation};
 use recipes::ResourceKind;
 use tokio::task::yield_now;
 
@@ -22,6 +22,9 @@ use crate::problem::{Kind, Problem};
 use crate::rendering::{AT_ONCE_BYTES, Rendering, bytes_of};
 use crate::request::request_id::RequestIds;
 use crate::routes::{Operations, ReadFields, Work};
+
+/// Memory in bytes that a stream can keep without a reservation.
+const UNCOUNTED_BYTES_MAX: usize = 16 * 1024;
 
 /// State that all routes share. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -96,6 +99,11 @@ impl Rest {
         lines: impl Iterator<Item = &'a Bytes>,
     ) -> Result<(), Problem> {
         self.handle.locks().check_lines(caller, lines).map_err(Problem::of_claims)
+    }
+
+    /// Counts the `bytes` that a stream keeps as keys that its user follows. A few bytes need no reservation, because the request counts for them.
+    pub(crate) fn count_kept(&self, caller: &Identity, bytes: usize) -> Result<Option<MemoryReservation>, Error> {
+        (bytes > UNCOUNTED_BYTES_MAX).then(|| self.handle.reserve_followed(&caller.user, bytes)).transpose()
     }
 
     /// Waits for `answer`, unless the member stops before. Dropping `answer` cancels its operation.

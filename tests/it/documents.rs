@@ -152,6 +152,16 @@ const BOUNDS: &[(&str, &str, &[&str])] = &[
         "src/api/grpc/watch.rs",
         &["WATCHER_BYTES: usize = 1024;"],
     ),
+    (
+        "anonymous requests of a connection that a full pool does not refuse | 2 at a time",
+        "src/api/connection/activity.rs",
+        &["PASSES: usize = 2;"],
+    ),
+    (
+        "anonymous requests of a connection that a full pool does not refuse",
+        "src/api/connection/account.rs",
+        &["PASS_BYTES: usize = 16 * 1024;"],
+    ),
     ("watchers of one user", "src/api/grpc/watch.rs", &["USER_WATCHERS_MAX: usize = 50_000;"]),
     (
         "memory for the keys that streams and waiting requests of one user follow | 256 MiB",
@@ -216,7 +226,12 @@ const BOUNDS: &[(&str, &str, &[&str])] = &[
     (
         "data on all leases that end with the keys of one delete, such as keys with a `ttl` | 24,000 keys",
         "src/state/apply/expiry.rs",
-        &["ENDED_KEYS_MAX: i64 = if cfg!(test) { 100 } else { 24_000 };"],
+        &["ENDED_KEYS_MAX: i64 = if cfg!(test) { 100 } else { 24_000 };", "ENDED_LEASE_KEYS: i64 = 4;"],
+    ),
+    (
+        "leases of one user, or of one subject of access tokens | 200,000",
+        "src/state/facts/lease.rs",
+        &["USER_LEASES_MAX: usize = if cfg!(test) { 200 } else { 200_000 };"],
     ),
     (
         "keys that a transaction reads one by one | 1,000,000",
@@ -327,9 +342,9 @@ const BOUNDS: &[(&str, &str, &[&str])] = &[
     ),
     ("logins of one address at a time | 16", "src/api/auth/logins.rs", &["LOGINS_MAX: usize = 16;"]),
     (
-        "deleted data that the store has not removed yet | 400,000 keys",
+        "deleted data that the store has not removed yet | 200,000 keys",
         "src/node/request_size.rs",
-        &["GARBAGE_MAX: i64 = if cfg!(test) { 5 } else { 400_000 };"],
+        &["GARBAGE_MAX: i64 = if cfg!(test) { 5 } else { 200_000 };"],
     ),
     (
         "ranges of a writing transaction with `count_only`, or with more keys than their limit, if its user is not root | 66",
@@ -370,6 +385,7 @@ const BOUNDS: &[(&str, &str, &[&str])] = &[
     ("a new key, if its user is not root | 4,096", "src/state/apply/commands.rs", &["KEY_BYTES_MAX: usize = 4096;"]),
     ("logins that wait", "src/node/auth/passwords.rs", &["WAITING_MAX: usize = 500;"]),
     ("claims that wait for a lock | 100,000", "src/rest/claims/request.rs", &["WAITING_MAX: u32 = 100_000;"]),
+    ("selectors of a rollout | 16 KiB", "recipes/config/rollout.rs", &["SELECTORS_BYTES_MAX: usize = 16 * 1024;"]),
     ("items that a release of a configuration changes", "recipes/config/keys.rs", &["REVERTED_MAX: usize = 2000;"]),
     (
         "the draft of a configuration | 10,000 items, 16 MiB",
@@ -377,9 +393,9 @@ const BOUNDS: &[(&str, &str, &[&str])] = &[
         &["ITEMS_MAX: usize = WRITES_MAX / 2;", "WRITES_MAX: usize = 20_000;", "BYTES_MAX: usize = 16 * 1024 * 1024;"],
     ),
     (
-        "parties of a latch or a cyclic barrier | 65,536 of a latch, 10,000 of a cyclic barrier",
+        "parties of a latch or a cyclic barrier | 65,536 of a latch, 4,000 of a cyclic barrier",
         "recipes/sync/cyclic_barrier.rs",
-        &["PARTIES_MAX: u32 = 10_000;"],
+        &["PARTIES_MAX: u32 = 4_000;"],
     ),
     ("parties of a latch or a cyclic barrier | 65,536", "recipes/sync/latch.rs", &["COUNT_MAX: u32 = 65_536;"]),
     (

@@ -199,8 +199,8 @@ fn the_last_party_trips_a_cyclic_barrier_and_it_stands_again() {
 #[test]
 fn a_cyclic_barrier_has_a_bounded_number_of_parties() {
     let with = |parties| Arrive { prefix: CYCLIC.into(), session: existing(1), parties, generation: None };
-    assert_eq!(with(10_000).check(), Ok(()));
-    for parties in [0, 10_001] {
+    assert_eq!(with(4_000).check(), Ok(()));
+    for parties in [0, 4_001] {
         assert_eq!(with(parties).check(), Err(Invalid::CountOutOfRange));
     }
 }

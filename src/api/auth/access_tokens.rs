@@ -21,6 +21,11 @@ impl AccessTokens {
         Issuers::new(Settings::read(path)?, TokenGrant::of).map(Self)
     }
 
+    /// The permissions of a token that is in the cache.
+    pub(crate) fn cached(&self, token: &str) -> Option<Arc<TokenGrant>> {
+        self.0.cached(token)
+    }
+
     /// The permissions of a token; `None` if no trusted issuer has issued it.
     ///
     /// # Errors

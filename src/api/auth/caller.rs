@@ -6,9 +6,9 @@ use tls::{ServerStream, common_name};
 
 use crate::audit::{Audit, Trail};
 use crate::auth::logins::{LoginFrom, is_login};
+use crate::connection::account::{Account, AddressMemory};
 use crate::connection::activity::Activity;
 use crate::connection::admission::Allowance;
-use crate::connection::request_memory::AddressMemory;
 
 /// The verified certificate of a client. It is in the extensions of each of its requests, for gRPC and HTTP.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -51,7 +51,7 @@ impl Caller {
 
     /// Adds the properties to a request. Does nothing for a plain connection. `has_to_be_known`: whether authentication
     /// is on.
-    pub(crate) fn mark<B>(&self, request: &mut http::Request<B>, has_to_be_known: bool) {
+    pub(crate) fn mark<B>(&self, request: &mut http::Request<B>, has_to_be_known: bool, account: &Account) {
         if has_to_be_known {
             request.extensions_mut().insert(self.activity.clone());
         } else if !self.activity.is_known() {
@@ -64,8 +64,8 @@ impl Caller {
         let follows_changes =
             ["/Watch", "/watch", "/Observe", "/observe"].iter().any(|end| request.uri().path().ends_with(end));
         let extensions = request.extensions_mut();
-        if follows_changes {
-            extensions.insert(self.memory.of(&self.activity).1.clone());
+        if follows_changes || account.began_anonymous() {
+            extensions.insert(account.clone());
         }
         if let Some(secured) = self.secured {
             extensions.insert(secured);

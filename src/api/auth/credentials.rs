@@ -4,6 +4,7 @@
 //! the certificate does not count for requests through the JSON gateway, because it may belong to a proxy. External
 //! issuers can issue tokens too.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use http::HeaderMap;
@@ -17,6 +18,7 @@ use tonic::metadata::{Ascii, MetadataMap, MetadataValue};
 use super::access_tokens::AccessTokens;
 use super::token_grant::TokenGrant;
 use crate::auth::caller::ClientCertificate;
+use crate::connection::account::Account;
 use crate::connection::activity::Activity;
 
 /// The metadata for a token in etcd's clients.
@@ -38,6 +40,8 @@ pub struct Credentials {
     common_name: Option<String>,
     /// The connection, while authentication is on.
     activity: Option<Activity>,
+    /// The account, if the request may have to move to the pools of its user.
+    account: Option<Account>,
 }
 
 impl Credentials {
@@ -46,23 +50,47 @@ impl Credentials {
         let text = |value: &MetadataValue<Ascii>| String::from_utf8_lossy(value.as_bytes()).into_owned();
         let token = metadata.get(TOKEN).or_else(|| metadata.get(TOKEN_OF_PROXIES)).map(text);
         let certificate = extensions.get::<ClientCertificate>().filter(|_| !metadata.contains_key(OF_GATEWAY));
-        Self::new(token, certificate, extensions.get())
+        Self::new(token, certificate, extensions.get(), extensions.get())
     }
 
     /// Reads the credentials of an HTTP request.
     #[must_use]
     pub fn of_http(headers: &HeaderMap, extensions: &http::Extensions) -> Self {
         let token = headers.get(AUTHORIZATION).map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned());
-        Self::new(token, extensions.get::<ClientCertificate>(), extensions.get())
+        Self::new(token, extensions.get::<ClientCertificate>(), extensions.get(), extensions.get())
     }
 
-    fn new(token: Option<String>, certificate: Option<&ClientCertificate>, activity: Option<&Activity>) -> Self {
-        let bare = |token: String| match token.split_at_checked(BEARER.len()) {
-            Some((scheme, token)) if scheme.eq_ignore_ascii_case(BEARER) => token.to_owned(),
-            _ => token,
-        };
+    /// Reads the token in the head of a request of any API. Returns `None` if the request has none.
+    pub(crate) fn of_head(headers: &HeaderMap) -> Option<Self> {
+        Some(Self::new(Some(token_in(headers)?.into_owned()), None, None, None))
+    }
+
+    /// The user whom the head of a request of any API names, if this member can tell it without a check of a signature and without
+    /// waiting. It chooses the account of the request, and grants nothing.
+    pub(crate) fn cached_user<'a>(
+        headers: &HeaderMap,
+        certificate: Option<&'a ClientCertificate>,
+        handle: &Handle,
+        access_tokens: Option<&AccessTokens>,
+    ) -> Option<Cow<'a, str>> {
+        match token_in(headers) {
+            Some(token) => user_of_cached(bare(&token), handle, access_tokens).map(Cow::Owned),
+            None => certificate.map(|certificate| Cow::Borrowed(certificate.common_name.as_str())),
+        }
+    }
+
+    fn new(
+        token: Option<String>,
+        certificate: Option<&ClientCertificate>,
+        activity: Option<&Activity>,
+        account: Option<&Account>,
+    ) -> Self {
+        let token = token.map(|mut token| {
+            token.replace_range(..token.len() - bare(&token).len(), "");
+            token
+        });
         let common_name = certificate.map(|certificate| certificate.common_name.clone());
-        Self { token: token.map(bare), common_name, activity: activity.cloned() }
+        Self { token, common_name, activity: activity.cloned(), account: account.cloned() }
     }
 
     /// The permissions, if the credentials are an access token of an external issuer. `None` while authentication is
@@ -77,11 +105,11 @@ impl Credentials {
         access_tokens: Option<&AccessTokens>,
     ) -> Option<Result<Arc<TokenGrant>, Refusal>> {
         let (access_tokens, token) = access_tokens.zip(self.token.as_deref()).filter(|_| handle.auth().is_enabled())?;
-        self.turn_for_token().await;
+        self.turn_for_token(|| user_of_cached(token, handle, Some(access_tokens)).is_some()).await;
         let token_grant = access_tokens.token_grant(token).await?;
         self.note_token(token_grant.is_err());
-        if token_grant.is_ok() {
-            self.note_known();
+        if let Ok(token_grant) = &token_grant {
+            self.note_known(&token_grant.identity);
         }
         Some(token_grant)
     }
@@ -97,21 +125,21 @@ impl Credentials {
             (None, Some(common_name)) => handle.auth().identify_certificate(common_name),
             (None, None) => Identity::default(),
             (Some(token), _) => {
-                self.turn_for_token().await;
+                self.turn_for_token(|| user_of_cached(token, handle, None).is_some()).await;
                 let identity = handle.auth().identify(Some(token.as_str())).await;
                 self.note_token(identity.is_err());
                 identity?
             }
         };
         if !identity.user.is_empty() {
-            self.note_known();
+            self.note_known(&identity);
         }
         Ok(identity)
     }
 
-    async fn turn_for_token(&self) {
+    async fn turn_for_token(&self, is_cached: impl FnOnce() -> bool) {
         if let Some(activity) = &self.activity {
-            activity.turn_for_token().await;
+            activity.turn_for_token(is_cached).await;
         }
     }
 
@@ -121,12 +149,33 @@ impl Credentials {
         }
     }
 
-    /// Records that the client of the connection is authenticated.
-    fn note_known(&self) {
+    /// Records that the client of the connection is authenticated, and that the request is of this user.
+    fn note_known(&self, identity: &Identity) {
         if let Some(activity) = &self.activity {
             activity.know();
         }
+        if let Some(account) = &self.account {
+            account.move_to(&identity.owner());
+        }
     }
+}
+
+/// The token in the head of a request of any API.
+fn token_in(headers: &HeaderMap) -> Option<Cow<'_, str>> {
+    Some(String::from_utf8_lossy(headers.get(TOKEN).or_else(|| headers.get(AUTHORIZATION))?.as_bytes()))
+}
+
+/// A token without its scheme.
+fn bare(token: &str) -> &str {
+    match token.split_at_checked(BEARER.len()) {
+        Some((scheme, token)) if scheme.eq_ignore_ascii_case(BEARER) => token,
+        _ => token,
+    }
+}
+
+/// The user or subject of a token that this member already knows.
+fn user_of_cached(token: &str, handle: &Handle, access_tokens: Option<&AccessTokens>) -> Option<String> {
+    handle.auth().cached_user(token).or_else(|| Some(access_tokens?.cached(token)?.identity.owner().into_owned()))
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 //! Each address has a few places in the queues, and its other logins wait for these: many clients can share an address.
 //! A probable guess waits behind other logins. That is a login of a user who has failed several times recently, or from
 //! an address that has failed, unless the user has logged in from that address before. So guesses from many addresses
-//! delay only each other.
+//! delay only each other. Each address has only one guess in the queue, so the addresses take turns.
 
 use std::collections::{HashMap, HashSet};
 use std::hash::{BuildHasher, RandomState};
@@ -43,6 +43,8 @@ pub(crate) struct Logins(Arc<Shared>);
 struct Shared {
     /// The places of each address.
     places: KeyedSemaphore,
+    /// The one place of each address in the queue of probable guesses.
+    turns: KeyedSemaphore,
     state: Mutex<State>,
 }
 
@@ -66,6 +68,8 @@ struct Failures(HashMap<u64, (u32, Instant)>);
 pub(crate) struct Login {
     all: Logins,
     _place: OwnedSemaphorePermit,
+    /// The turn of its address, if it is a probable guess.
+    turn: Option<OwnedSemaphorePermit>,
     priority: LoginPriority,
     user: u64,
     address: u64,
@@ -81,16 +85,27 @@ pub(crate) fn is_login(path: &str) -> bool {
 
 impl Default for Logins {
     fn default() -> Self {
-        Self(Arc::new(Shared { places: KeyedSemaphore::new(LOGINS_MAX), state: Mutex::default() }))
+        let (places, turns) = (KeyedSemaphore::new(LOGINS_MAX), KeyedSemaphore::new(1));
+        Self(Arc::new(Shared { places, turns, state: Mutex::default() }))
     }
 }
 
 impl Logins {
-    /// Begins a login of `user`. Waits until its address has a free place.
+    /// Begins a login of `user`. Waits until its address has a free place. A probable guess also waits for the earlier
+    /// guesses of its address.
     pub(crate) async fn begin(&self, LoginFrom(address): LoginFrom, user: &str) -> Login {
+        let key = network(address).to_string().into();
+        let place = self.0.places.of(&key).acquire_owned().await.expect("the semaphore is never closed");
+        let mut login = self.count(address, user, place);
+        if login.priority == LoginPriority::Low {
+            login.turn = Some(self.0.turns.of(&key).acquire_owned().await.expect("the semaphore is never closed"));
+        }
+        login
+    }
+
+    /// Counts a login as failed until it succeeds, and chooses its priority.
+    fn count(&self, address: IpAddr, user: &str, place: OwnedSemaphorePermit) -> Login {
         let network = network(address);
-        let places = self.0.places.of(&network.to_string().into());
-        let place = places.acquire_owned().await.expect("the semaphore is never closed");
         let mut state = self.0.state.lock();
         let hasher = &state.hasher;
         let (user, address, both) = (hasher.hash_one(user), hasher.hash_one(network), hasher.hash_one((user, network)));
@@ -99,7 +114,7 @@ impl Logins {
         state.users.add(user);
         state.addresses.add(address);
         let priority = if goes_last { LoginPriority::Low } else { LoginPriority::High };
-        Login { all: self.clone(), _place: place, priority, user, address, both, has_succeeded: false }
+        Login { all: self.clone(), _place: place, turn: None, priority, user, address, both, has_succeeded: false }
     }
 }
 
@@ -172,6 +187,7 @@ mod tests {
     async fn many_logins_from_one_address_wait_for_each_other_and_leave_room_for_others() {
         let logins = Logins::default();
         let begin = |address| logins.begin(from(address), "alice").now_or_never();
+        begin("10.0.0.1").expect("a first login").succeed();
         let mut first: Vec<Login> = std::iter::from_fn(|| begin("10.0.0.1")).collect();
         assert_eq!(first.len(), LOGINS_MAX);
         begin("10.0.0.2").expect("a place for another client").succeed();
@@ -199,6 +215,20 @@ mod tests {
         assert_eq!(priority("10.0.1.1", "carol").await, LoginPriority::Low, "the guesser tries another name");
         tokio::time::advance(REMEMBERED_FOR).await;
         assert_eq!(priority("10.0.1.1", "alice").await, LoginPriority::High, "that was long ago");
+    }
+
+    #[tokio::test]
+    async fn addresses_take_turns_with_their_guesses() {
+        let logins = Logins::default();
+        let begin = |address| logins.begin(from(address), "alice").now_or_never();
+        for _ in 0..FAILURES_OF_USER_MAX {
+            drop(begin("10.0.0.1"));
+        }
+        let guess = begin("10.0.0.1").expect("the turn of the address");
+        assert!(begin("10.0.0.1").is_none(), "the next guess waits outside the queue");
+        assert_eq!(begin("10.0.0.2").expect("the turn of another address").priority(), LoginPriority::Low);
+        drop(guess);
+        assert!(begin("10.0.0.1").is_some());
     }
 
     #[test]

@@ -6,10 +6,12 @@ use std::sync::{Arc, LazyLock, OnceLock};
 use std::time::Instant;
 
 use node::in_own_task;
-use tokio::sync::Semaphore;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::{AbortHandle, yield_now};
 
-use crate::connection::request_memory::{MemoryShare, RequestMemory};
+/// Number of passes of a connection (`account.rs`). A client can send its next request just before the last one has
+/// freed its pass.
+const PASSES: usize = 2;
 
 /// The origin of all times of use.
 static BEGINNING: LazyLock<Instant> = LazyLock::new(Instant::now);
@@ -32,6 +34,9 @@ struct Inner {
     has_bad_token: AtomicBool,
     /// After a refusal, its holder has the next token checked.
     token_turn: Semaphore,
+    passes: Arc<Semaphore>,
+    /// Its holder checks the token of a refused request.
+    late_check: Arc<Semaphore>,
     task: OnceLock<AbortHandle>,
 }
 
@@ -43,8 +48,6 @@ pub(crate) type Priority = (bool, bool, u64);
 #[derive(Debug)]
 pub(crate) struct ActiveRequest {
     activity: Activity,
-    /// The memory that the request occupies while its client is not authenticated.
-    share: Option<MemoryShare>,
 }
 
 impl Default for Activity {
@@ -56,6 +59,8 @@ impl Default for Activity {
             is_known: AtomicBool::new(false),
             has_bad_token: AtomicBool::new(false),
             token_turn: Semaphore::new(1),
+            passes: Arc::new(Semaphore::new(PASSES)),
+            late_check: Arc::new(Semaphore::new(1)),
             task: OnceLock::new(),
         }))
     }
@@ -66,7 +71,17 @@ impl Activity {
     pub(crate) fn begin(&self) -> ActiveRequest {
         self.0.requests.fetch_add(1, Ordering::Relaxed);
         self.0.begun.fetch_add(1, Ordering::Relaxed);
-        ActiveRequest { activity: self.clone(), share: None }
+        ActiveRequest { activity: self.clone() }
+    }
+
+    /// A free pass, with which a small request is served although the anonymous pools are full.
+    pub(crate) fn pass(&self) -> Option<OwnedSemaphorePermit> {
+        Arc::clone(&self.0.passes).try_acquire_owned().ok()
+    }
+
+    /// The right to check the token of a refused request. `None`: another request has it.
+    pub(crate) fn late_check(&self) -> Option<OwnedSemaphorePermit> {
+        Arc::clone(&self.0.late_check).try_acquire_owned().ok()
     }
 
     /// Whether requests are in progress.
@@ -95,9 +110,10 @@ impl Activity {
     }
 
     /// Waits until a token may be checked. A forged signature costs up to milliseconds each time. So after a refusal, the
-    /// requests of the connection take turns, and other tasks run in between.
-    pub(crate) async fn turn_for_token(&self) {
-        if !self.0.has_bad_token.load(Ordering::Relaxed) {
+    /// requests of the connection take turns, and other tasks run in between. A token that `is_cached` does not wait,
+    /// because it may belong to another client of a proxy.
+    pub(crate) async fn turn_for_token(&self, is_cached: impl FnOnce() -> bool) {
+        if !self.0.has_bad_token.load(Ordering::Relaxed) || is_cached() {
             return;
         }
         let connection = Arc::clone(&self.0);
@@ -132,29 +148,6 @@ impl Activity {
     }
 }
 
-impl ActiveRequest {
-    /// Counts the request in `memory` until its client is authenticated, because a client can prolong its answer at
-    /// will. `None`: there are too many requests.
-    pub(crate) fn counted(mut self, memory: &RequestMemory) -> Option<Self> {
-        if !self.activity.is_known() {
-            self.share = Some(memory.of_call()?);
-        }
-        Some(self)
-    }
-
-    /// The share in `memory` of the request's messages. `None`: there are too many requests.
-    pub(crate) fn share_of_messages(&self, memory: &RequestMemory) -> Option<MemoryShare> {
-        if self.share.is_some() { Some(memory.share()) } else { memory.of_call() }
-    }
-
-    /// Stops counting the request if its client has authenticated meanwhile.
-    pub(crate) fn settle(&mut self) {
-        if self.share.is_some() && self.activity.is_known() {
-            self.share = None;
-        }
-    }
-}
-
 impl Drop for ActiveRequest {
     fn drop(&mut self) {
         let connection = &self.activity.0;
@@ -178,20 +171,9 @@ mod tests {
         let activity = Activity::default();
         for is_refused in [false, true, false] {
             activity.note_token(is_refused);
-            assert_eq!(activity.turn_for_token().now_or_never().is_none(), is_refused);
-            activity.turn_for_token().await;
+            assert_eq!(activity.turn_for_token(|| false).now_or_never().is_none(), is_refused);
+            assert!(activity.turn_for_token(|| true).now_or_never().is_some());
+            activity.turn_for_token(|| false).await;
         }
-    }
-
-    #[test]
-    fn requests_of_unknown_clients_are_bounded_until_they_are_known() {
-        let (memory, activity) = (RequestMemory::default(), Activity::default());
-        let mut requests: Vec<ActiveRequest> = std::iter::from_fn(|| activity.begin().counted(&memory)).collect();
-        assert!(requests[0].share_of_messages(&memory).is_some(), "it counts once");
-        assert!(memory.of_call().is_none());
-        activity.know();
-        requests.iter_mut().for_each(ActiveRequest::settle);
-        assert!(memory.of_call().is_some());
-        assert!(activity.begin().counted(&memory).is_some());
     }
 }

@@ -19,8 +19,8 @@ use governor::{DefaultDirectRateLimiter, DefaultKeyedRateLimiter, Quota, RateLim
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
+use crate::connection::account::AddressMemory;
 use crate::connection::activity::Activity;
-use crate::connection::request_memory::AddressMemory;
 
 /// Number of addresses in the rate limiter beyond which idle ones are dropped.
 const REMEMBERED_MAX: usize = 10_000;

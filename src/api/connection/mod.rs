@@ -4,6 +4,7 @@
 //! known floods of HTTP/2 end it (limits below). When the server drains, it answers the requests in progress, and
 //! refuses new ones (GOAWAY).
 
+pub(crate) mod account;
 pub(crate) mod activity;
 pub(crate) mod admission;
 pub(crate) mod authority;

@@ -1,8 +1,7 @@
-//! Limit of the memory for incomplete requests of one address. A request occupies some from its first header on, and a
-//! client can begin many, over many connections, before it authenticates. Requests of unauthenticated clients count
-//! until their answers have ended (`activity.rs`).
+//! Limit of the memory for incomplete requests in one pool (`account.rs`). A request occupies some from its first header
+//! on, and a client can begin many, over many connections, before it authenticates.
 //!
-//! The requests of an address also share a pace for the messages that take long to decode.
+//! The requests of a pool also share a pace for the messages that take long to decode.
 
 use std::error::Error as StdError;
 use std::pin::Pin;
@@ -16,11 +15,10 @@ use http_body::{Body, Frame, SizeHint};
 use http_body_util::{BodyExt, Limited};
 use thiserror::Error;
 
-use crate::connection::activity::Activity;
-use crate::connection::response_memory::ResponseMemory;
+use crate::connection::account::Anonymous;
 use crate::user_pace::{Pace, Paces};
 
-/// Maximum number of bytes of one address: enough for 16,000 gRPC calls that wait for their first message, or for 80
+/// Maximum number of bytes of one pool: enough for 16,000 gRPC calls that wait for their first message, or for 80
 /// half-received messages of the largest size.
 const BYTES_MAX: usize = 128 * 1024 * 1024;
 
@@ -30,22 +28,18 @@ const CALL_BYTES: usize = 8 * 1024;
 /// Longest time for a complete body to arrive. A longer one is a stream, whose parts are not kept.
 pub const ARRIVAL_DEADLINE: Duration = Duration::from_secs(30);
 
-/// The bytes of incomplete requests of one address. Cheap to clone; all clones share the count.
+/// The bytes of incomplete requests of one pool. Cheap to clone; all clones share the count.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct RequestMemory(Arc<Shared>);
+pub(crate) struct RequestMemory {
+    shared: Arc<Shared>,
+    /// The request that uses this clone, while it counts in the anonymous pool.
+    anonymous: Option<Arc<Anonymous>>,
+}
 
 #[derive(Debug)]
 struct Shared {
     bytes: AtomicUsize,
     pace: Arc<Pace>,
-}
-
-/// The memory limits of one address, for incoming requests and for answers. Unauthenticated clients have separate
-/// limits, so that they cannot keep other clients out.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct AddressMemory {
-    known: (RequestMemory, ResponseMemory),
-    unknown: (RequestMemory, ResponseMemory),
 }
 
 /// The bytes of one request. Dropping it frees them.
@@ -105,14 +99,17 @@ impl Default for Shared {
     }
 }
 
-impl AddressMemory {
-    /// The limits for the next request of a connection.
-    pub(crate) fn of(&self, activity: &Activity) -> &(RequestMemory, ResponseMemory) {
-        if activity.is_known() { &self.known } else { &self.unknown }
-    }
-}
-
 impl RequestMemory {
+    /// The same pool for one request.
+    pub(crate) fn of_request(&self, anonymous: Option<Arc<Anonymous>>) -> Self {
+        Self { shared: Arc::clone(&self.shared), anonymous }
+    }
+
+    /// Whether a request uses the pool.
+    pub(crate) fn is_in_use(&self) -> bool {
+        Arc::strong_count(&self.shared) > 1
+    }
+
     /// An empty share.
     pub(crate) fn share(&self) -> MemoryShare {
         MemoryShare { all: self.clone(), bytes: 0 }
@@ -132,25 +129,30 @@ impl RequestMemory {
 }
 
 impl MemoryShare {
-    /// The pace of the address. Its large and compressed messages take turns in it.
+    /// The pace of the pool. Its large and compressed messages take turns in it.
     pub(crate) fn pace(&self) -> Arc<Pace> {
-        Arc::clone(&self.all.0.pace)
+        Arc::clone(&self.all.shared.pace)
     }
 
-    /// Records the size of a buffer that never shrinks. Returns whether the address is within its limit.
+    /// Records the size of a buffer that never shrinks. Returns whether the pool is within its limit.
     pub(crate) fn grow_to(&mut self, bytes: usize) -> bool {
         self.resize(self.bytes.max(bytes))
     }
 
-    /// Records the received bytes of an incomplete message. Returns whether the address is within its limit.
+    /// Records the received bytes of an incomplete message. Returns whether the pool is within its limit.
     pub(crate) fn resize(&mut self, bytes: usize) -> bool {
+        if let Some(of_user) = self.all.anonymous.as_deref().and_then(Anonymous::requests_of_user) {
+            self.all.shared.bytes.fetch_sub(std::mem::take(&mut self.bytes), Ordering::Relaxed);
+            self.all = of_user;
+        }
         let before = std::mem::replace(&mut self.bytes, bytes);
         if bytes <= before {
-            self.all.0.bytes.fetch_sub(before - bytes, Ordering::Relaxed);
+            self.all.shared.bytes.fetch_sub(before - bytes, Ordering::Relaxed);
             return true;
         }
         let more = bytes - before;
-        self.all.0.bytes.fetch_add(more, Ordering::Relaxed) + more <= BYTES_MAX
+        self.all.shared.bytes.fetch_add(more, Ordering::Relaxed) + more <= BYTES_MAX
+            || self.all.anonymous.as_ref().is_some_and(|anonymous| anonymous.has_pass_for(bytes))
     }
 }
 
@@ -213,21 +215,21 @@ mod tests {
         assert!(memory.of_call().is_some());
         assert!(!calls[1].resize(3 * CALL_BYTES));
         drop(calls);
-        assert_eq!(memory.0.bytes.load(Ordering::Relaxed), 0);
+        assert_eq!(memory.shared.bytes.load(Ordering::Relaxed), 0);
     }
 
     #[tokio::test]
     async fn bodies_of_http_count_until_they_are_dropped() {
         let before = BYTES_MAX - 2 * CALL_BYTES;
         let memory = RequestMemory::default();
-        memory.0.bytes.store(before, Ordering::Relaxed);
+        memory.shared.bytes.store(before, Ordering::Relaxed);
         let body = |bytes: usize| memory.counted(Full::new(Bytes::from(vec![7; bytes])));
         assert_eq!(body(CALL_BYTES).collect().await.expect("a body").to_bytes().len(), CALL_BYTES);
         let error = body(2 * CALL_BYTES).collect().await.expect_err("more than the limit");
         assert!(RequestMemoryExceeded::is_cause_of(&axum::Error::new(error)));
         assert!(!RequestMemoryExceeded::is_cause_of(&std::io::Error::other("another")));
         assert_eq!(body(0).collect().await.expect("no body").to_bytes().len(), 0);
-        assert_eq!(memory.0.bytes.load(Ordering::Relaxed), before);
+        assert_eq!(memory.shared.bytes.load(Ordering::Relaxed), before);
     }
 
     #[tokio::test]

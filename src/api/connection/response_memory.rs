@@ -1,17 +1,18 @@
-//! Limit of the memory that answers occupy for the clients of one address. A client can read its answers slowly or
+//! Limit of the memory that answers occupy in one pool (`account.rs`). A client can read its answers slowly or
 //! never, and keep idle streams and watchers open.
 //!
 //! Large messages of streams get half of the limit, and wait for it. So they end no stream, and cause no refusal.
-//! A user gets half of that, so that its unread streams do not hold up the other users of the address.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::{Buf, Bytes};
-use node::{Exceeded, MemoryBudget, MemoryReservation, ReaderId, WeakMap};
+use node::{Exceeded, MemoryBudget, MemoryReservation, ReaderId};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit};
 
-/// Maximum number of bytes of one address. Beyond that, its requests are refused.
+use crate::connection::account::Anonymous;
+
+/// Maximum number of bytes of one pool. Beyond that, its requests are refused.
 const BYTES_MAX: usize = 512 * 1024 * 1024;
 
 /// Bytes that a request occupies until its answer has ended.
@@ -24,22 +25,18 @@ const TENANT_REQUEST_BYTES: usize = 20 * 1024;
 pub(crate) const LIMIT_REACHED: &str =
     "memory limit reached: clients of this address have too many requests, or do not read their answers";
 
-/// The memory for answers to one address. It is in the extensions of requests that can occupy more than an answer.
-#[derive(Clone, Debug)]
-pub(crate) struct ResponseMemory(Arc<Shared>);
-
+/// The memory for the answers of one pool.
 #[derive(Debug)]
-struct Shared {
-    /// The number of the address. No other memory has it.
+pub(crate) struct ResponseMemory {
+    /// The number of the pool. No other pool has it.
     number: u64,
     budget: MemoryBudget,
-    large: Arc<LargeShare>,
-    users: WeakMap<String, LargeShare>,
+    large: LargeShare,
 }
 
-/// The share of large messages of streams, for an address or for one of its users.
+/// The share of large messages of streams.
 #[derive(Debug)]
-pub(crate) struct LargeShare {
+struct LargeShare {
     turn: Semaphore,
     /// A permit for each free byte.
     free: Arc<Semaphore>,
@@ -49,7 +46,7 @@ pub(crate) struct LargeShare {
 /// The right to encode a large message. A share has one, so at most one message is beyond it.
 #[derive(Debug)]
 pub(crate) struct TurnOfLarge<'a> {
-    share: &'a Arc<LargeShare>,
+    share: &'a LargeShare,
     _turn: SemaphorePermit<'a>,
 }
 
@@ -57,8 +54,6 @@ pub(crate) struct TurnOfLarge<'a> {
 struct Admitted {
     encoded: Bytes,
     _part: OwnedSemaphorePermit,
-    /// A user keeps the same share as long as a message counts in it.
-    _share: Arc<LargeShare>,
 }
 
 /// Bytes for a client. They count until the connection has sent them.
@@ -66,6 +61,8 @@ struct Admitted {
 pub(crate) struct Sending {
     bytes: Bytes,
     _part: Option<MemoryReservation>,
+    /// The request whose pass has allowed the bytes. It keeps the pass as long as they count.
+    _with_pass: Option<Arc<Anonymous>>,
 }
 
 impl Default for ResponseMemory {
@@ -75,40 +72,40 @@ impl Default for ResponseMemory {
 }
 
 impl ResponseMemory {
-    /// The memory of an address with this limit.
+    /// A pool with this limit.
     pub(crate) fn new(bytes_max: usize) -> Self {
         static NEXT_NUMBER: AtomicU64 = AtomicU64::new(0);
         let number = NEXT_NUMBER.fetch_add(1, Ordering::Relaxed);
         let large = LargeShare::new(bytes_max / 2);
-        Self(Arc::new(Shared { number, budget: MemoryBudget::new(bytes_max), large, users: WeakMap::default() }))
+        Self { number, budget: MemoryBudget::new(bytes_max), large }
     }
 
-    /// Waits until the earlier large messages of the address are admitted.
+    /// Whether anything counts in the pool.
+    pub(crate) fn is_in_use(&self) -> bool {
+        self.budget.is_in_use()
+    }
+
+    /// Waits until the earlier large messages of the pool are admitted.
     pub(crate) async fn turn_of_large(&self) -> TurnOfLarge<'_> {
-        self.0.large.turn().await
-    }
-
-    /// The share of a user. Without authentication there are no other users to leave room for.
-    pub(crate) fn share_of(&self, user: &str) -> Arc<LargeShare> {
-        let all = self.0.large.bytes_max as usize;
-        self.0.users.get_or_create(user, || LargeShare::new(if user.is_empty() { all } else { all / 2 }))
+        let share = &self.large;
+        TurnOfLarge { share, _turn: share.turn.acquire().await.expect("the semaphore is never closed") }
     }
 
     /// A user at this address, as a reader of watches.
     pub(crate) fn reader(&self, user: &str) -> ReaderId {
-        ReaderId::of_user(user).at_address(self.0.number)
+        ReaderId::of_user(user).at_address(self.number)
     }
 
     /// An empty part.
     pub(crate) fn part(&self) -> MemoryReservation {
-        self.0.budget.reservation()
+        self.budget.reservation()
     }
 
     /// The part for a request.
     ///
     /// # Errors
     ///
-    /// The address has reached its limit.
+    /// The pool has reached its limit.
     pub(crate) fn of_request(&self, needs_authentication: bool) -> Result<MemoryReservation, Exceeded> {
         let mut part = self.part();
         part.grow(if needs_authentication { TENANT_REQUEST_BYTES } else { REQUEST_BYTES }).map(|()| part)
@@ -116,14 +113,9 @@ impl ResponseMemory {
 }
 
 impl LargeShare {
-    fn new(bytes: usize) -> Arc<Self> {
+    fn new(bytes: usize) -> Self {
         let bytes_max = u32::try_from(bytes).expect("a limit of a few GiB at most");
-        Arc::new(Self { turn: Semaphore::new(1), free: Arc::new(Semaphore::new(bytes)), bytes_max })
-    }
-
-    /// Waits until the earlier large messages are admitted.
-    pub(crate) async fn turn(self: &Arc<Self>) -> TurnOfLarge<'_> {
-        TurnOfLarge { share: self, _turn: self.turn.acquire().await.expect("the semaphore is never closed") }
+        Self { turn: Semaphore::new(1), free: Arc::new(Semaphore::new(bytes)), bytes_max }
     }
 }
 
@@ -132,7 +124,7 @@ impl TurnOfLarge<'_> {
     pub(crate) async fn admit(self, encoded: Bytes) -> Bytes {
         let bytes = u32::try_from(encoded.len()).unwrap_or(u32::MAX).min(self.share.bytes_max);
         let part = Arc::clone(&self.share.free).acquire_many_owned(bytes).await.expect("the semaphore is never closed");
-        Bytes::from_owner(Admitted { encoded, _part: part, _share: Arc::clone(self.share) })
+        Bytes::from_owner(Admitted { encoded, _part: part })
     }
 }
 
@@ -143,8 +135,14 @@ impl AsRef<[u8]> for Admitted {
 }
 
 impl Sending {
-    pub(crate) fn new(bytes: Bytes, part: Option<MemoryReservation>) -> Self {
-        Self { bytes, _part: part }
+    /// Bytes that do not count.
+    pub(crate) fn free(bytes: Bytes) -> Self {
+        Self { bytes, _part: None, _with_pass: None }
+    }
+
+    /// Bytes that count as `part`.
+    pub(crate) fn counted(bytes: Bytes, part: MemoryReservation, with_pass: Option<Arc<Anonymous>>) -> Self {
+        Self { bytes, _part: Some(part), _with_pass: with_pass }
     }
 }
 

@@ -5,6 +5,7 @@ use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use http::StatusCode;
 use http::header::CONTENT_TYPE;
+use node::Unavailable;
 use serde::Serialize;
 use tonic::{Code, Status};
 
@@ -35,7 +36,7 @@ struct StreamError<'a> {
 
 /// The response for a failed call.
 pub(crate) fn refusal(status: &Status) -> Response {
-    answer(http_status(status.code()), status.code(), status.message())
+    answer(http_status_of(status), status.code(), status.message())
 }
 
 /// The response for a request without a method: the text of `http`, and its gRPC code.
@@ -45,7 +46,7 @@ pub(crate) fn no_route(http: StatusCode, code: Code) -> Response {
 
 /// The last line of a stream that fails after it has begun.
 pub(crate) fn last_line(status: &Status) -> Bytes {
-    let http = http_status(status.code());
+    let http = http_status_of(status);
     let error = StreamError {
         grpc_code: status.code().into(),
         http_code: http.as_u16(),
@@ -70,6 +71,12 @@ fn to_json(value: &impl Serialize) -> Vec<u8> {
 
 /// The status for a client that has disconnected. The number is not standardised, and no client reads it.
 const CLIENT_CLOSED_REQUEST: u16 = 499;
+
+/// The HTTP status of a failed call. etcd's `too many requests` has the code Unknown, but it is no error of the server.
+fn http_status_of(status: &Status) -> StatusCode {
+    let is_busy = status.code() == Code::Unknown && status.message() == Unavailable::TooManyRequests.to_string();
+    if is_busy { StatusCode::TOO_MANY_REQUESTS } else { http_status(status.code()) }
+}
 
 /// The table of grpc-gateway.
 fn http_status(code: Code) -> StatusCode {
@@ -100,6 +107,12 @@ mod tests {
             let code = Code::from(i32::try_from(code).expect("a small number"));
             assert_eq!(http_status(code).as_u16(), http, "{code:?}");
         }
+    }
+
+    #[test]
+    fn a_full_queue_is_no_error_of_the_server() {
+        let full = crate::error::status(Unavailable::TooManyRequests);
+        assert_eq!(refusal(&full).status(), StatusCode::TOO_MANY_REQUESTS);
     }
 
     #[test]

@@ -19,7 +19,7 @@ use tonic::{Request, Status, Streaming};
 use crate::audit::{Entry, Trail};
 use crate::auth::Credentials;
 use crate::calls::name_of_code;
-use crate::connection::response_memory::ResponseMemory;
+use crate::connection::account::Account;
 use crate::convert;
 use crate::draining::end_of;
 use crate::error::status;
@@ -67,16 +67,16 @@ impl pb::watch_server::Watch for Watch {
         let (call, end) = self.context.begin_stream(Method::Watch, request.metadata()).await?;
         let credentials = Credentials::of_call(request.metadata(), request.extensions());
         let large = self.context.large_messages(&request);
-        let memory = request.extensions().get::<ResponseMemory>().cloned().unwrap_or_default();
+        let account = request.extensions().get::<Account>().cloned().unwrap_or_default();
         let watchers = self.context.handle().watch(MESSAGES_MAX);
-        watchers.set_reader(memory.reader(""));
+        watchers.set_reader(account.responses().reader(""));
         let session = Session {
             credentials,
             identity: Identity::default(),
             auth_changes: self.context.handle().auth().changes(),
             auth_seen: self.context.handle().auth().revision(),
             ranges: BTreeMap::new(),
-            memory,
+            account,
             user_watchers: Arc::clone(&self.user_watchers),
             reserved: BTreeMap::new(),
             denied: BTreeSet::new(),
@@ -134,7 +134,7 @@ struct Session {
     auth_seen: Option<u64>,
     /// The range of each watcher.
     ranges: BTreeMap<i64, KeyRange>,
-    memory: ResponseMemory,
+    account: Account,
     user_watchers: Arc<KeyedSemaphore>,
     /// Reservation of each watcher. The hub also keeps one that was compacted or denied, until the client cancels it.
     reserved: BTreeMap<i64, Reservation>,
@@ -298,7 +298,7 @@ impl Session {
 
     /// Counts a new watcher. Returns `None` if its address or its user has reached the limit.
     fn reserve(&self, range: &KeyRange) -> Option<Reservation> {
-        let mut memory = self.memory.part();
+        let mut memory = self.account.responses().part();
         memory.grow(bytes_of(range)).ok()?;
         let auth = self.context.handle().auth();
         let permit = if auth.is_enabled() && auth.permit_root(&self.identity).is_err() {
@@ -323,7 +323,7 @@ impl Session {
         auth.with_catch_up(&identity, || auth.permit_read(&identity, &request.range)).await.map_err(status)?;
         self.expires_at = expires_at;
         self.large.set_user(self.context.paces(), &identity.user);
-        self.watchers.set_reader(self.memory.reader(&identity.user));
+        self.watchers.set_reader(self.account.responses().reader(&identity.user));
         self.identity = identity;
         Ok(())
     }

@@ -51,14 +51,22 @@ impl Handle {
         }
     }
 
-    /// Asks `leader` to renew a lease. Returns its TTL in seconds, or none if the lease does not exist.
+    /// Asks `leader` to renew a lease. Returns its TTL in seconds, or none if the lease does not exist. `is_checked`
+    /// states that this member has caught up, and has then checked the rights of the client.
     ///
     /// # Errors
     ///
-    /// [`NotLeading`]: the member does not lead, or did not answer in time. A retry is safe.
-    pub async fn renew_lease(&self, leader: MemberId, id: LeaseId, deadline: Instant) -> KeepaliveResult {
+    /// [`NotLeading`]: the member does not lead, or did not answer in time. It also refuses an unchecked keepalive while
+    /// authentication is on. A retry is safe.
+    pub async fn renew_lease(
+        &self,
+        leader: MemberId,
+        id: LeaseId,
+        is_checked: bool,
+        deadline: Instant,
+    ) -> KeepaliveResult {
         let (answer, answered) = oneshot::channel();
-        let keepalive = Keepalive { leader, id, deadline, answer };
+        let keepalive = Keepalive { leader, id, is_checked, deadline, answer };
         send_to_shared(&self.keepalives, keepalive).await.map_err(|_stopped| NotLeading)?;
         answered.await.unwrap_or(Err(NotLeading))
     }

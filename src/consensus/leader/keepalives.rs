@@ -31,6 +31,8 @@ pub(crate) type KeepaliveResult = Result<Option<i64>, NotLeading>;
 pub(crate) struct Keepalive {
     pub(super) leader: MemberId,
     pub(super) id: LeaseId,
+    /// Whether this member has checked the rights of the client.
+    pub(super) is_checked: bool,
     pub(super) deadline: Instant,
     pub(super) answer: oneshot::Sender<KeepaliveResult>,
 }
@@ -48,10 +50,11 @@ impl KeepaliveTask {
         let mut queue: Vec<Keepalive> = Vec::new();
         loop {
             while calls.len() < CALLS_MAX
-                && let Some(leader) = queue.first().map(|renewal| renewal.leader)
+                && let Some((leader, is_checked)) = queue.first().map(|renewal| (renewal.leader, renewal.is_checked))
             {
-                let batch = queue.extract_if(.., |renewal| renewal.leader == leader).collect();
-                calls.push(Box::pin(call(self.peers.clone(), leader, batch)));
+                let batch =
+                    queue.extract_if(.., |renewal| renewal.leader == leader && renewal.is_checked == is_checked);
+                calls.push(Box::pin(call(self.peers.clone(), leader, is_checked, batch.collect())));
             }
             tokio::select! {
                 biased;
@@ -65,10 +68,10 @@ impl KeepaliveTask {
 }
 
 /// Sends one batch and distributes the answers.
-async fn call(peers: Peers, leader: MemberId, batch: Vec<Keepalive>) {
+async fn call(peers: Peers, leader: MemberId, is_checked: bool, batch: Vec<Keepalive>) {
     let ids = batch.iter().map(|renewal| renewal.id.get()).collect();
     let renewed = match batch.iter().map(|renewal| renewal.deadline).max() {
-        Some(deadline) => renew(&peers, leader, ids, deadline).await,
+        Some(deadline) => renew(&peers, leader, ids, is_checked, deadline).await,
         None => Err(NotLeading),
     };
     let ttls = renewed.ok().filter(|ttls| ttls.len() == batch.len());
@@ -80,9 +83,15 @@ async fn call(peers: Peers, leader: MemberId, batch: Vec<Keepalive>) {
     }
 }
 
-async fn renew(peers: &Peers, leader: MemberId, ids: Vec<i64>, deadline: Instant) -> Result<Vec<i64>, NotLeading> {
+async fn renew(
+    peers: &Peers,
+    leader: MemberId,
+    ids: Vec<i64>,
+    is_checked: bool,
+    deadline: Instant,
+) -> Result<Vec<i64>, NotLeading> {
     let peer = peers.to(leader.get()).ok_or(NotLeading)?;
-    let request = pb::RenewLeasesRequest { header: Some(peers.header(leader.get())), ids };
+    let request = pb::RenewLeasesRequest { header: Some(peers.header(leader.get())), ids, is_checked };
     let answer = peer.renew_leases(request, time_left(deadline)).await;
     match answer.ok().and_then(|response| response.outcome) {
         Some(Outcome::Renewed(renewed)) => Ok(renewed.ttls),

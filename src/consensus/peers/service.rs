@@ -189,7 +189,14 @@ impl Service {
     async fn renew_leases(self, request: pb::RenewLeasesRequest, timeout: Duration) -> pb::RenewLeasesResponse {
         use pb::renew_leases_response::Outcome;
         let ids = request.ids.into_iter().map(LeaseId::new).collect();
-        let outcome = match self.ask_authority(timeout, |authority| authority.renew(Vec::clone(&ids))).await {
+        let renew = |authority: &dyn LeaseAuthority| {
+            // The sender has not applied `auth enable` yet. It asks again, and refuses its client after it has caught up.
+            if !request.is_checked && self.handle.applied.reader.is_auth_enabled() {
+                return future::ready(Err(NotLeading)).boxed();
+            }
+            authority.renew(Vec::clone(&ids))
+        };
+        let outcome = match self.ask_authority(timeout, renew).await {
             Ok(ttls) => {
                 let ttls = ttls.into_iter().map(Option::unwrap_or_default).collect();
                 Outcome::Renewed(pb::RenewedLeases { ttls })

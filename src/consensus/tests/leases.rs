@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use futures::future::{self, BoxFuture};
-use model::LeaseId;
+use model::{AuthCommand, Command, Identity, LeaseId, Proposal, ROOT};
 use tokio::sync::watch;
 use tokio::time::sleep;
 
@@ -63,7 +63,7 @@ async fn keepalives_of_a_followers_clients_travel_together() {
     let leases = Arc::new(OddLeases { calls: AtomicUsize::new(0), open });
     cluster.at(leader).handle.serve_leases(Arc::new(leases.clone()));
     let handle = &cluster.at(follower).handle;
-    let renewals = (1..=CLIENTS).map(|lease| handle.renew_lease(id(leader), LeaseId::new(lease), soon()));
+    let renewals = (1..=CLIENTS).map(|lease| handle.renew_lease(id(leader), LeaseId::new(lease), false, soon()));
     // In one poll: otherwise tokio would make so many futures yield in between, and later ones could not gather.
     let mut renewals = tokio::task::unconstrained(future::join_all(renewals));
     // Now all are in progress, and the first few calls wait.
@@ -76,7 +76,29 @@ async fn keepalives_of_a_followers_clients_travel_together() {
     let calls = leases.calls.load(Ordering::Relaxed);
     assert!((1..=10).contains(&calls), "{calls} calls");
 
-    let nobody = handle.renew_lease(id(follower), LeaseId::new(1), soon()).await;
+    let nobody = handle.renew_lease(id(follower), LeaseId::new(1), false, soon()).await;
     assert_eq!(nobody, Err(NotLeading), "it does not lead, and has no lease authority");
+    cluster.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_with_authentication_refuses_unchecked_keepalives() {
+    let cluster = Cluster::calm(&[1, 2, 3]).await;
+    let (leader, follower) = (cluster.leader().await, cluster.follower().await);
+    let leases = Arc::new(OddLeases { calls: AtomicUsize::new(0), open: watch::channel(true).1 });
+    cluster.at(leader).handle.serve_leases(Arc::new(leases));
+    let (handle, root) = (&cluster.at(follower).handle, || ROOT.to_owned());
+    for (number, change) in [
+        (1, AuthCommand::UserAdd { name: root(), password: None }),
+        (2, AuthCommand::UserGrantRole { user: root(), role: root() }),
+        (3, AuthCommand::Enable),
+    ] {
+        let (identity, command) = (Identity::default(), Command::Auth(change));
+        let proposal = Proposal { id: number, proposed_at_ms: 0, identity, command };
+        handle.propose(proposal.encode(), soon()).await.unwrap().reply.result.unwrap();
+    }
+    let renewals =
+        [true, false, true].map(|is_checked| handle.renew_lease(id(leader), LeaseId::new(1), is_checked, soon()));
+    assert_eq!(future::join_all(renewals).await, [Ok(Some(1)), Err(NotLeading), Ok(Some(1))]);
     cluster.shutdown().await;
 }

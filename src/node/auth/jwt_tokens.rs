@@ -97,6 +97,11 @@ impl Jwt {
         jwt::encode(&Header::new(self.algorithm), &claims, self.signing.as_ref()?).ok()
     }
 
+    /// Returns the user of a token that is in the cache.
+    pub(crate) fn cached_user(&self, token: &str) -> Option<String> {
+        Some(self.verified.identity(token, jwt::get_current_timestamp())?.user)
+    }
+
     /// Returns the user of a token, or `None` if its signature is wrong or it has expired.
     pub(crate) fn identity(&self, token: &str) -> Option<Identity> {
         let now = jwt::get_current_timestamp();

@@ -25,9 +25,6 @@ use crate::auth::passwords::LoginPriority;
 use crate::error::{Error, Unavailable};
 use crate::sub_handles::AccessControl;
 
-/// Maximum number of attempts of a login while users or roles change.
-const ATTEMPTS_MAX: usize = 8;
-
 /// Longest time for which a member tries to catch up before it refuses a user.
 const CATCH_UP_MAX: Duration = Duration::from_secs(2);
 
@@ -56,6 +53,15 @@ impl AccessControl<'_> {
         Ok(identity)
     }
 
+    /// The user of a token that this member already knows. Does not wait and verifies no signature. Use it for limits, never to grant access.
+    #[must_use]
+    pub fn cached_user(self, token: &str) -> Option<String> {
+        match &self.handle.inner().authentication.tokens {
+            Tokens::Jwt(jwt) => jwt.cached_user(token),
+            Tokens::Simple(tokens) => tokens.cached_user(token),
+        }
+    }
+
     /// Runs a check of the local state. If the check refuses a user, this member catches up and runs it once more, because another member may
     /// have granted the right a moment ago.
     ///
@@ -75,31 +81,39 @@ impl AccessControl<'_> {
         check()
     }
 
+    /// Checks the rights to a command before its proposal. The member catches up before it refuses.
+    pub(crate) async fn permit_command(self, identity: &Identity, command: &model::Command) -> Result<(), Rejection> {
+        let reader = &self.handle.context().reader;
+        if !self.is_enabled() || reader.permit(identity, command).is_ok() {
+            return Ok(());
+        }
+        self.catch_up().await;
+        reader.permit(identity, command)
+    }
+
     /// Catches up, and then refuses every identity except root. An operation needs this if it changes the cluster and the log does not check
-    /// its caller. While authentication is off, a member that cannot catch up refuses nobody, so that the operation reports its own error.
+    /// its caller. A member that cannot catch up refuses all callers, unless the leader confirms that authentication is off.
     ///
     /// # Errors
     ///
-    /// As [`Self::permit_root`]; [`Unavailable::NoLeader`] if authentication is on and this member cannot catch up.
+    /// As [`Self::permit_root`]; [`Unavailable::NoLeader`] if this member cannot confirm the rights.
     pub async fn confirm_root(self, identity: &Identity) -> Result<(), Error> {
-        let is_current = self.catch_up().await;
+        let is_confirmed = self.catch_up().await || self.is_off_at_leader().await;
         self.permit_root(identity)?;
-        if is_current || !self.is_enabled() { Ok(()) } else { Err(Unavailable::NoLeader.into()) }
+        if is_confirmed { Ok(()) } else { Err(Unavailable::NoLeader.into()) }
+    }
+
+    /// Whether authentication is off here and at the leader. A member with a wrong peer URL gets no entries, but it can still ask this.
+    async fn is_off_at_leader(self) -> bool {
+        // The leader answers an anonymous keepalive only while authentication is off. This keepalive renews no lease.
+        !self.is_enabled()
+            && Box::pin(self.handle.leases().keep_alive_for(&Identity::default(), LeaseId::NONE)).await.is_ok()
     }
 
     /// Waits for all acknowledged changes. Returns false if it gives up, as it does without a quorum.
     async fn catch_up(self) -> bool {
         // On the heap, because few requests need this large future.
         matches!(Box::pin(timeout(CATCH_UP_MAX, self.handle.confirm_reads())).await, Ok(Ok(_)))
-    }
-
-    /// The same user at the present revision of users and roles, if the login is still valid. `None` if this member grants JSON Web Tokens,
-    /// because each change ends them.
-    pub(crate) fn refreshed(self, identity: Identity) -> Option<Identity> {
-        let auth = self.current();
-        let is_valid = matches!(self.handle.inner().authentication.tokens, Tokens::Simple(_))
-            && auth.is_login_current(&identity.user, identity.auth_revision);
-        is_valid.then(|| Identity::of_user(identity.user, auth.revision()))
     }
 
     /// Identifies the user of a verified certificate by its common name. The identity is anonymous while authentication is off.
@@ -124,13 +138,19 @@ impl AccessControl<'_> {
         self.current().permit_root(identity)
     }
 
-    /// Refuses a login from before the last change of users or roles, as etcd does. Only JSON Web Tokens can be so old at the begin of a request.
+    /// Refuses a JSON Web Token from before the last change of users or roles, as etcd does. Call it at the start of a request. All later
+    /// checks use the present rights of the user.
     ///
     /// # Errors
     ///
-    /// [`Rejection::UserNameEmpty`], [`Rejection::AuthOldRevision`], [`Rejection::PermissionDenied`].
+    /// [`Rejection::AuthOldRevision`]; as [`Self::permit_user`].
     pub fn permit_login(self, identity: &Identity) -> Result<(), Rejection> {
-        self.current().rights(identity).map(drop)
+        let auth = self.current();
+        let is_old = auth.is_enabled() && identity.is_user() && identity.auth_revision < auth.revision();
+        if is_old && matches!(self.handle.inner().authentication.tokens, Tokens::Jwt(_)) {
+            return Err(Rejection::AuthOldRevision);
+        }
+        auth.permit_user(identity)
     }
 
     /// Refuses an identity without a user.
@@ -261,22 +281,16 @@ impl AccessControl<'_> {
     /// # Errors
     ///
     /// [`Rejection::AuthNotEnabled`], [`Rejection::AuthFailed`], [`Rejection::PasswordNotWanted`]; [`Error::VerifyOnly`] on a member
-    /// that has no key to sign with; see [`Error`].
+    /// that has no key to sign with; [`Rejection::AuthOldRevision`] if the password changed during the check; see [`Error`].
     pub async fn authenticate(
         self,
         user: String,
         password: String,
         priority: LoginPriority,
     ) -> Result<(Revision, String), Error> {
-        for _ in 0..ATTEMPTS_MAX {
-            self.handle.confirm_reads().await?;
-            let auth_revision = self.check_password(&user, password.clone(), priority).await?;
-            match self.new_token(&user, auth_revision).await {
-                Err(Error::Rejected(Rejection::AuthOldRevision)) => {}
-                answer => return answer,
-            }
-        }
-        Err(Rejection::AuthOldRevision.into())
+        self.handle.confirm_reads().await?;
+        let auth_revision = self.check_password(&user, password, priority).await?;
+        self.new_token(&user, auth_revision).await
     }
 
     /// Checks a password. Returns the revision of the auth store at which it was valid.

@@ -135,6 +135,12 @@ impl SimpleTokens {
         Some((granted.user.clone(), granted.auth_revision))
     }
 
+    /// Returns the user of a token that is in the table. Does not wait, and does not count as a use.
+    pub(crate) fn cached_user(&self, token: &str) -> Option<String> {
+        let digest = digest(token.split_once('.').filter(|(letters, _)| letters.len() == LETTERS)?.0);
+        self.table.read().tokens.get(&digest).filter(|granted| self.lives(granted)).map(|granted| granted.user.clone())
+    }
+
     async fn reached(&self, index: u64) {
         loop {
             let progress = self.progress.notified();

@@ -12,9 +12,12 @@ use futures::future::BoxFuture;
 use model::{Identity, LeaseId, Revision};
 use recipes::sync::{ArriveOutcome, EnterOutcome, NominateOutcome};
 use recipes::{ClaimOutcome, GiveUp, GiveUpExtent, contender_key};
+use tokio::time::Instant;
 
 use crate::error::Error;
 use crate::handle::Handle;
+use crate::long_requests::{pause_after, wait_for_flush};
+use crate::request_size::LONG;
 use crate::sub_handles::Locks;
 
 /// Outcome of a command that may have made a claim, or a place at a barrier.
@@ -128,14 +131,24 @@ impl Drop for ClaimGuard {
 
 impl Handle {
     /// Runs `give_up` for the session with this lease, in a turn of `user`. `None`: too many wait already.
+    /// If a large session ends, the turn includes a pause, as after the expiry of a large lease.
     pub(crate) async fn give_up_in_turn<F: Future>(
         &self,
         user: String,
         lease: LeaseId,
         give_up: impl FnOnce() -> F,
     ) -> Option<F::Output> {
-        let weight = self.context().reader.size_on_lease(lease).weight();
-        self.inner().give_ups.in_turn(user, weight, give_up).await
+        let reader = &self.context().reader;
+        let weight = reader.size_on_lease(lease).weight();
+        let paced = || async move {
+            let begun = Instant::now();
+            let outcome = give_up().await;
+            if weight >= LONG && !reader.has_lease(lease) {
+                pause_after(begun, wait_for_flush(reader.clone())).await;
+            }
+            outcome
+        };
+        self.inner().give_ups.in_turn(user, weight, paced).await
     }
 }
 
@@ -186,5 +199,38 @@ impl<O: ClaimingOutcome + Send + 'static> Drop for PendingClaim<O> {
                 drop(ClaimGuard::of(&handle, gives_back, &outcome));
             }
         });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::ready;
+
+    use futures::FutureExt;
+    use model::PutRequest;
+
+    use super::*;
+    use crate::testing;
+
+    #[tokio::test]
+    async fn only_the_end_of_a_large_session_is_followed_by_a_pause() {
+        let directory = tempfile::tempdir().unwrap();
+        let node = testing::start(directory.path().join("a")).await;
+        let (handle, root) = (node.handle(), Identity::default);
+        let lease = handle.leases().grant(root(), LeaseId::NONE, 600).await.unwrap().1;
+        for number in 0..LONG {
+            let put = PutRequest { key: number.to_string().into(), lease, ..PutRequest::default() };
+            handle.put(root(), put).await.unwrap();
+        }
+        assert!(handle.give_up_in_turn(String::new(), lease, || ready(())).now_or_never().is_some());
+        let (end, ended) = tokio::sync::oneshot::channel::<()>();
+        let mut ending = Box::pin(handle.give_up_in_turn(String::new(), lease, || ended));
+        assert!((&mut ending).now_or_never().is_none());
+        handle.leases().revoke(root(), lease).await.unwrap();
+        drop(end);
+        assert!((&mut ending).now_or_never().is_none(), "it pauses");
+        assert!(ending.await.is_some());
+        drop(handle);
+        node.stop().await.unwrap();
     }
 }

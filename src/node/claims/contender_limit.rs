@@ -2,6 +2,7 @@
 //! wait meanwhile.
 
 use bytes::Bytes;
+use consensus::beside_other_tasks;
 use model::{KeyRange, RangeRequest, Rejection};
 use state::{DataSize, ReadError, Reader};
 
@@ -15,8 +16,8 @@ const LINE_KIB_MAX: i64 = 256 * 1024;
 /// Maximum number of slashes in the prefix of a line. A claim counts in the lines of all outer names too.
 const SLASHES_MAX: usize = 24;
 
-/// Maximum weight of the garbage that a request scans repeatedly, because its lines are nested.
-const REPEATED_GARBAGE_MAX: i64 = 1_000_000;
+/// Maximum weight of the garbage that a request scans repeatedly, because its lines are nested. The waiting claims of all users wait meanwhile.
+const REPEATED_GARBAGE_MAX: i64 = 200_000;
 
 /// Refuses lines that have more than [`LINE_KEYS_MAX`] keys together, or too much data. The lines are given by their prefixes.
 pub(crate) fn check_lines<'l>(reader: &Reader, lines: impl Iterator<Item = &'l Bytes>) -> Result<(), ReadError> {
@@ -37,7 +38,9 @@ pub(crate) fn check_lines<'l>(reader: &Reader, lines: impl Iterator<Item = &'l B
     let mut size = DataSize::default();
     for line in lines {
         size.kib += reader.size_within(&line).kib;
-        size.keys += reader.range(&RangeRequest { count_only: true, ..RangeRequest::new(line) })?.count;
+        let count = RangeRequest { count_only: true, ..RangeRequest::new(line) };
+        // The edges of the line can have much garbage.
+        size.keys += beside_other_tasks(|| reader.range(&count))?.count;
         if !fits(size) {
             return Err(Rejection::RequestTooLarge.into());
         }

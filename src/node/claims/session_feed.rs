@@ -67,13 +67,15 @@ impl SessionChange {
         self.notice.as_ref().filter(|(written, _)| **written == *key).map(|(_, value)| &value[..])
     }
 
-    fn add(&mut self, event: &Event) {
+    fn add(&mut self, lease: LeaseId, event: &Event) {
         let (key, value) = (&event.kv.key, &event.kv.value);
         self.bytes += KEY_BYTES + key.len();
         if self.bytes <= FACT_BYTES_MAX {
             self.keys.push(Bytes::copy_from_slice(key));
         }
+        // Any writer of the namespace can replace a notice with a key that is not on the lease.
         let is_notice = event.kind == EventKind::Put
+            && event.kv.lease == lease
             && namespace_of(key).is_some_and(|(_, rest)| rest.starts_with(NOTICES.as_bytes()))
             && key.len() <= FACT_BYTES_MAX
             && value.len() <= RecordBound::SMALL.bytes;
@@ -132,7 +134,7 @@ impl SessionFeeds {
             let before = event.previous.as_ref().map(|previous| previous.lease);
             let now = (event.kind == EventKind::Put && before != Some(event.kv.lease)).then_some(event.kv.lease);
             for lease in before.into_iter().chain(now).filter(|lease| self.by_lease.contains_key(lease)) {
-                by_lease.entry(lease).or_default().add(event);
+                by_lease.entry(lease).or_default().add(lease, event);
             }
         }
         for (lease, change) in by_lease {
@@ -227,6 +229,16 @@ mod tests {
         assert!(change.keys.len() <= FACT_BYTES_MAX / KEY_BYTES && change.touches(b"999"));
         assert_eq!(change.notice(b"/a/_notices/7").map(<[u8]>::len), Some(3));
         assert_eq!(change.notice(b"/b/_notices/7"), None);
+    }
+
+    #[test]
+    fn a_put_that_takes_the_notice_off_the_lease_is_no_notice() {
+        let mut feeds = SessionFeeds::default();
+        let mut feed = feeds.open(LeaseId::new(7));
+        let previous = Some(put_at("/a/_notices/7", 3, 7).kv);
+        feeds.follow(&batch(vec![Event { previous, ..put_at("/a/_notices/7", 3, 0) }], vec![]));
+        let Ok(SessionFact::Changed(change)) = feed.try_recv() else { panic!("a change") };
+        assert_eq!(change.notice(b"/a/_notices/7"), None);
     }
 
     #[test]

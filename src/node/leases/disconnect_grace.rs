@@ -37,9 +37,9 @@ impl Sessions<'_> {
 
     /// Shortens the remaining life of a session to `seconds`, until its next renewal. Never extends it.
     async fn end_in(self, identity: &Identity, (lease, owner): (LeaseId, String), seconds: i64) -> Result<(), Error> {
+        // This member may be behind. Meanwhile authentication may be on, the client may have lost its rights, or the id may name another session.
+        self.handle.confirm_reads().await?;
         if self.handle.auth().is_enabled() {
-            // This member may be behind. Meanwhile the client may have lost its rights, or the id may name another session.
-            self.handle.confirm_reads().await?;
             if !self.handle.leases().exists_for(identity, lease) {
                 return Err(Rejection::LeaseNotFound.into());
             }

@@ -102,7 +102,8 @@ impl Leases<'_> {
     /// As [`AccessControl::permit_renewal`](crate::AccessControl::permit_renewal); [`Unavailable`] when no leader answers in time.
     pub async fn keep_alive_for(self, identity: &Identity, id: LeaseId) -> Result<Option<i64>, Error> {
         let context = self.handle.context();
-        // The keeper checks no rights. So this member checks them, after it has confirmed that its state is current.
+        // The keeper checks no rights. So this member checks them, after it has confirmed that its state is current. While authentication is
+        // off here, it skips that confirmation, and the leader checks that authentication is still off.
         let here = |keeper: KeeperHandle| async move {
             match self.is_renewable(identity, id) {
                 Ok(true) => keeper.keep_alive(id).await.map(Ok),
@@ -110,11 +111,12 @@ impl Leases<'_> {
             }
         };
         let there = |leader, deadline| async move {
-            if self.handle.auth().is_enabled() {
+            let is_checked = self.handle.auth().is_enabled();
+            if is_checked {
                 Box::pin(context.consensus.read_index(deadline)).await.map_err(|_unconfirmed| NotLeading)?;
             }
             match self.is_renewable(identity, id) {
-                Ok(true) => context.consensus.renew_lease(leader, id, deadline).await.map(Ok),
+                Ok(true) => context.consensus.renew_lease(leader, id, is_checked, deadline).await.map(Ok),
                 refused => Ok(refused.map(|_| None)),
             }
         };
@@ -201,8 +203,8 @@ impl Leases<'_> {
     ///
     /// # Errors
     ///
-    /// As [`AccessControl::permit_read`](crate::AccessControl::permit_read) for a client that asks for keys and may not read all of them. If the
-    /// lease has an owner and keys, also for a client that may neither renew it nor read one of its keys. See [`Error`].
+    /// As [`AccessControl::permit_read`](crate::AccessControl::permit_read) for a client that asks for keys and may not read all of them. As
+    /// [`Self::permit_ttl`] for other clients. See [`Error`].
     pub async fn time_to_live(
         self,
         identity: &Identity,
@@ -212,21 +214,31 @@ impl Leases<'_> {
         let Some(life) = self.lives(&[id]).await?.pop().flatten() else { return Ok(None) };
         // The leader may be ahead of this member, whose state has the keys.
         self.handle.confirm_reads().await?;
+        let reader = &self.handle.context().reader;
+        if !with_keys {
+            self.permit_ttl(identity, id)?;
+            return Ok(reader.has_lease(id).then(|| (life, Vec::new())));
+        }
         let auth = self.handle.auth().current();
         let rights = auth.present_rights(identity)?;
-        let has_owner = self.info(id).is_some_and(|lease| !lease.owner.is_empty());
-        let is_of_another = has_owner && self.handle.auth().permit_renewal(identity, id).is_err();
-        let attached = self.handle.context().reader.look_at_lease_keys(id, |keys| {
-            if with_keys {
-                return may_list_keys(rights, id, keys).map(|()| copied(keys));
-            }
-            // Clients of etcd read a key and then the TTL of its lease. The key may be gone by then.
-            if is_of_another && !keys.is_empty() {
-                rights.may_with_any(Right::Read, keys)?;
-            }
-            Ok(Vec::new())
-        });
+        let attached = reader.look_at_lease_keys(id, |keys| may_list_keys(rights, id, keys).map(|()| copied(keys)));
         Ok(attached.transpose()?.map(|keys| (life, keys)))
+    }
+
+    /// Checks that a client may read the TTL of a lease, by the local state.
+    ///
+    /// # Errors
+    ///
+    /// [`Rejection::PermissionDenied`] if the lease has an owner and keys, and the client may neither renew it nor read one of its keys.
+    pub fn permit_ttl(self, identity: &Identity, id: LeaseId) -> Result<(), Rejection> {
+        let auth = self.handle.auth().current();
+        let rights = auth.present_rights(identity)?;
+        // Clients of etcd read a key and then the TTL of its lease. The key may be gone by then.
+        let is_hidden = |keys: &BTreeSet<Bytes>| !keys.is_empty() && rights.may_with_any(Right::Read, keys).is_err();
+        let needs_renewal = !rights.is_all()
+            && self.handle.context().reader.look_at_lease_keys(id, is_hidden).unwrap_or_default()
+            && self.info(id).is_some_and(|lease| !lease.owner.is_empty());
+        if needs_renewal { self.handle.auth().permit_renewal(identity, id) } else { Ok(()) }
     }
 
     /// All leases in the local state, in no particular order.

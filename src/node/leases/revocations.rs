@@ -10,7 +10,6 @@
 use std::collections::BTreeMap;
 use std::future::ready;
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use futures::StreamExt;
@@ -18,19 +17,17 @@ use futures::future::BoxFuture;
 use futures::stream::{FuturesUnordered, select};
 use model::{LeaseId, Rejection};
 use tokio::sync::{AcquireError, OwnedSemaphorePermit, Semaphore, oneshot};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::Instant;
 
 use crate::error::Error;
 use crate::keyed_semaphore::KeyedSemaphore;
+use crate::long_requests::pause_after;
 
 /// Maximum number of concurrent short revocations (etcd's figure). More would delay the requests of clients after an election.
 const SHORT_MAX: usize = 16;
 
 /// Maximum [weight](state::DataSize::weight) of all concurrent medium revocations.
 const MEDIUM_WEIGHT_MAX: u32 = 1_000;
-
-/// Longest wait for the store between two long revocations. Leases must end even if the store cannot flush.
-const STORE_WAIT_MAX: Duration = Duration::from_secs(3);
 
 /// A lease, and the result of its revocation.
 type Revoked = (LeaseId, Result<(), Error>);
@@ -118,9 +115,7 @@ impl Revocations {
             let begun = Instant::now();
             let result = revoke.await;
             if result.is_ok() {
-                // Other writes get at least half of the time.
-                sleep(begun.elapsed()).await;
-                let _late = timeout(STORE_WAIT_MAX, flushed).await;
+                pause_after(begun, flushed).await;
             }
             (id, result)
         }));
@@ -152,10 +147,13 @@ impl Line {
 #[cfg(test)]
 mod tests {
     use std::future::pending;
+    use std::time::Duration;
 
     use futures::FutureExt;
+    use tokio::time::{sleep, timeout};
 
     use super::*;
+    use crate::long_requests::STORE_WAIT_MAX;
 
     #[tokio::test(start_paused = true)]
     async fn short_revocations_pass_long_ones() {

@@ -210,7 +210,6 @@ fn spawn_services(
         session_streams: OpenStreams::default(),
         long_reads: LongRequests::reads(),
         large_reads: LongRequests::large_reads(),
-        long_writes: LongRequests::writes(),
         followed_keys: FollowedKeys::default(),
         defragment: Arc::default(),
         comparison,

@@ -116,7 +116,7 @@ impl ClaimDocument {
             position: (!claim.is_held()).then(|| claim.ahead()),
             holder,
             session: SessionId::of(claim.lease).to_string(),
-            life: Lifetime::of(rest, claim.lease),
+            life: Lifetime::of_named(rest, caller, claim.lease),
             mode,
             permits: record.permits,
             locks: locks_of(resource, &record),

@@ -18,7 +18,6 @@ use sha2::{Digest, Sha256};
 use crate::config::draft::read_together;
 use crate::config::set::{BASE, ConfigSet, LIVE, check_client, check_name, parse_version};
 use crate::problem::Problem;
-use crate::rendering::render;
 use crate::request::query::Query;
 use crate::state::Rest;
 
@@ -30,6 +29,10 @@ const LABELS_MAX: usize = 64;
 
 /// Longest name or value of a client's label, in bytes.
 const LABEL_BYTES_MAX: usize = 256;
+
+/// Longest rollout that can select a client, in bytes. Each stream parses each change of a rollout, and an active one is
+/// never longer.
+const ACTIVE_ROLLOUT_BYTES_MAX: usize = 64 * 1024;
 
 /// The configuration that a client requests.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -256,8 +259,9 @@ impl Pointers {
             Some(label) if label == selection.label => set(Pointer::Label, value.and_then(number)),
             Some(LIVE) => set(Pointer::Live, value.and_then(number)),
             None if part == "rollout" => {
+                let value = value.filter(|value| value.len() <= ACTIVE_ROLLOUT_BYTES_MAX);
                 let rollout = selection.client.as_ref().zip(value).and_then(|(client, value)| {
-                    let rollout = render(value.len(), || Rollout::parse(value))?;
+                    let rollout = Rollout::parse(value)?;
                     client.is_selected(&selection.layers[place], rollout.steps_begun()).then_some(rollout)
                 });
                 let to = |label: &str| rollout.as_ref().filter(|rollout| rollout.label == label);

@@ -109,6 +109,19 @@ fn a_rollout_reaches_the_clients_of_its_steps() {
 }
 
 #[test]
+fn a_rollout_is_followed_up_to_the_limit_of_its_selectors() {
+    // Quotes need twice their size in JSON.
+    let selector = Scope::Selector(BTreeMap::from([("zone".to_owned(), "\"".repeat(248))]));
+    let steps = [vec![selector.clone(); 63], vec![Scope::Percent(100)]].concat();
+    let largest = rollout("prod", RolloutState::Running, steps);
+    assert_eq!(versions("client=web-1", std::slice::from_ref(&largest)), [None, Some(9)]);
+    let too_large = rollout("prod", RolloutState::Running, vec![selector; 64]);
+    assert!(Rollout::parse(&too_large.kv.value).is_none());
+    let padded = format!("{}{}", str::from_utf8(&largest.kv.value).unwrap(), " ".repeat(ACTIVE_ROLLOUT_BYTES_MAX));
+    assert_eq!(versions("client=web-1", &[event("prod", "rollout", Some(padded))]), [None, None]);
+}
+
+#[test]
 fn pointers_keep_only_the_version_of_a_rollout() {
     let selection = selection("client=web-1").unwrap();
     let after = |steps: usize| {

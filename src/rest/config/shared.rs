@@ -26,6 +26,11 @@ impl<T> Shared<T> {
     pub(crate) fn alone(value: Counted<T>) -> Self {
         Self(Arc::new(OnceCell::from(value)))
     }
+
+    /// Whether other streams can find the value in [`SharedValues`].
+    pub(crate) fn is_findable(&self) -> bool {
+        Arc::weak_count(&self.0) > 0
+    }
 }
 
 impl<T> Deref for Shared<T> {
@@ -76,6 +81,7 @@ mod tests {
         let (first, second) = join(get(1), get(2)).await;
         let (first, second, later) = (first.unwrap(), second.unwrap(), get(3).await.unwrap());
         assert_eq!((*first, *second, *later), (1, 1, 1));
+        assert!(first.is_findable() && !Shared::alone((1, budget.reservation())).is_findable());
         drop((first, second));
         assert!(budget.reservation().grow(0).is_err());
         drop(later);

@@ -178,7 +178,8 @@ struct ConfigStream {
     changes: Changes,
     /// The configuration that the client has after the last event.
     sent: Effective,
-    /// The frames of the event that is being sent, and the index of the next one.
+    /// The frames of the last event, and the index of the next one to send. They stay until the next step, so that
+    /// slower streams need not render the same event again.
     ready: Option<(Shared<Vec<Frame>>, usize)>,
     heartbeat: Heartbeat,
     is_over: bool,
@@ -375,15 +376,19 @@ impl Announcement<'_> {
 impl Source for ConfigStream {
     async fn next(&mut self) -> Option<Frame> {
         loop {
-            if let Some((frames, next)) = self.ready.take() {
-                let frame = frames[next].clone();
-                self.ready = (next + 1 < frames.len()).then_some((frames, next + 1));
-                return Some(frame);
+            if let Some((frames, next)) = &mut self.ready
+                && let Some(frame) = frames.get(*next)
+            {
+                *next += 1;
+                return Some(frame.clone());
             }
+            self.ready.take_if(|(frames, _)| !frames.is_findable());
             if self.is_over {
                 return None;
             }
-            let done = match self.changes.next_step(&self.rest, &mut self.heartbeat).await {
+            let step = self.changes.next_step(&self.rest, &mut self.heartbeat).await;
+            self.ready = None;
+            let done = match step {
                 NextStep::Announce(revision) => self.prepare_events(revision).await,
                 NextStep::StartAgain => self.start_again().await,
                 NextStep::Send(frame) => return Some(frame),

@@ -29,7 +29,7 @@ bodies! {
     #[schema(example = json!({"ttl": "60s", "parties": 3}))]
     NewArrivalRequest,
     {
-        /// Required: number of parties that trip the barrier. 1 to 10000, and the same for all parties of a generation.
+        /// Required: number of parties that trip the barrier. 1 to 4000, and the same for all parties of a generation.
         parties: Option<u32>,
         /// Longest wait for the other parties: up to `10m`. Default `0s`. The party stays after the wait.
         wait: Option<Span>,
@@ -92,7 +92,7 @@ async fn meet(request: Participation<ArrivalRequest>) -> Result<Response, Proble
     let session = rest.handle.sessions().of_request(session).map_err(Problem::of_write)?;
     let generation = body.generation;
     let arrive = Arrive { prefix: barrier.prefix(), session: session.clone(), parties, generation };
-    let arrived = rest.unless_stopping(rest.handle.barriers().arrive(caller.0, arrive, wait)).await?;
+    let arrived = rest.unless_stopping(rest.handle.barriers().arrive(caller.identity(), arrive, wait)).await?;
     let (revision, outcome) = arrived.map_err(Problem::of_write)?;
     let name = &barrier.name;
     let (state, lease, generation, arrived) = match outcome {
@@ -112,7 +112,7 @@ async fn meet(request: Participation<ArrivalRequest>) -> Result<Response, Proble
         WaitOutcome::Lost => return Err(lost(&barrier)),
     };
     let round = RoundState { state, generation, parties: parties.into(), arrived };
-    Ok(Party::answer(&rest, &barrier, lease, round, revision))
+    Ok(Party::answer(&rest, &caller, &barrier, lease, round, revision))
 }
 
 /// Withdraws a waiting party from a cyclic barrier. A repetition is safe.

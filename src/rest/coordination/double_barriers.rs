@@ -87,7 +87,7 @@ async fn meet(request: Participation<EntryRequest>) -> Result<Response, Problem>
     rest.check_lines(&caller, once(&parties_of(&barrier)))?;
     let session = rest.handle.sessions().of_request(session).map_err(Problem::of_write)?;
     let enter = Enter { prefix: barrier.prefix(), record: barrier.record(), session: session.clone(), count: parties };
-    let entered = rest.unless_stopping(rest.handle.barriers().enter(caller.0, enter, wait)).await?;
+    let entered = rest.unless_stopping(rest.handle.barriers().enter(caller.identity(), enter, wait)).await?;
     let (revision, outcome) = entered.map_err(Problem::of_write)?;
     let name = &barrier.name;
     let (state, party, generation, arrived) = match outcome {
@@ -108,7 +108,7 @@ async fn meet(request: Participation<EntryRequest>) -> Result<Response, Problem>
         WaitOutcome::Lost => return Err(lost(&barrier)),
     };
     let round = RoundState { state, generation, parties: parties.into(), arrived };
-    Ok(Party::answer(&rest, &barrier, Some(party.lease), round, revision))
+    Ok(Party::answer(&rest, &caller, &barrier, Some(party.lease), round, revision))
 }
 
 /// Leaves a double barrier, and waits until all parties have left. A repetition is safe. A party that leaves before all have entered withdraws its
@@ -148,5 +148,5 @@ pub(crate) async fn leave(
     }
     let parties = rest.handle.barriers().round(&caller, barrier.record()).await.map_err(Problem::of_read)?.count;
     let round = RoundState { state: Phase::Leaving, generation, parties, arrived: remaining };
-    Ok(Party::answer(&rest, &barrier, Some(lease), round, revision))
+    Ok(Party::answer(&rest, &caller, &barrier, Some(lease), round, revision))
 }

@@ -173,6 +173,7 @@ impl Party {
     /// The answer to a party: 200 when all parties have arrived, else 202.
     pub(crate) fn answer(
         rest: &Rest,
+        caller: &Identity,
         barrier: &Resource,
         session: Option<LeaseId>,
         round: RoundState,
@@ -186,7 +187,7 @@ impl Party {
             parties,
             arrived,
             session: session.map(|lease| SessionId::of(lease).to_string()),
-            life: session.map(|lease| Lifetime::of(rest, lease)).unwrap_or_default(),
+            life: session.map(|lease| Lifetime::of_named(rest, caller, lease)).unwrap_or_default(),
             resource: barrier.url(),
             revision: revision.get(),
         };

@@ -178,7 +178,7 @@ impl Candidacy {
             position: (!leads).then(|| claim.ahead()),
             leader: if leads { None } else { leader_before(rest, caller, election, claim).await },
             session: SessionId::of(claim.lease).to_string(),
-            life: Lifetime::of(rest, claim.lease),
+            life: Lifetime::of_named(rest, caller, claim.lease),
             etcd_key: String::from_utf8_lossy(&claim.key).into_owned(),
             resource: election.url(),
             revision: claim.revision.get(),

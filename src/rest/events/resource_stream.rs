@@ -33,6 +33,7 @@ pub(crate) trait ResourceEvents: Send + 'static {
 pub(crate) struct ResourceStream<T> {
     rest: Rest,
     events: T,
+    caller: Caller,
     follower: KeyFollower,
     ready: VecDeque<Frame>,
     heartbeat: Heartbeat,
@@ -77,10 +78,11 @@ impl<T: ResourceEvents> ResourceStream<T> {
         };
         let heartbeat =
             Heartbeat::new(rest.draining.clone(), caller.expires_at()).while_readable(&rest.handle, caller, range_read);
-        Ok(Self { rest, events, follower, ready, heartbeat, is_over: false, request_id })
+        Ok(Self { rest, events, caller: caller.clone(), follower, ready, heartbeat, is_over: false, request_id })
     }
 
     async fn queue_events(&mut self, update: KeysUpdate) {
+        let _turn = self.rest.rendering.turn_to_read(&self.caller).await;
         let keys = self.follower.keys();
         let frames = match update {
             KeysUpdate::Changed => self.events.changes(&self.rest, keys).await,

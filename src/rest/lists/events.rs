@@ -1,7 +1,8 @@
 //! Event streams of lists: the entries, and then their changes.
 //!
 //! Changes are batched, so that a busy namespace costs each client only a few events a second. An event has the entries
-//! as they are when it is sent. Changes for a slow client wait in the store's history, not in memory.
+//! as they are when it is sent. Changes for a slow client wait in the store's history, not in memory. The names of
+//! unsent entries count for the user, as the keys that it follows. Above that limit, a stream ends with a problem.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -12,7 +13,7 @@ use axum::http::HeaderMap;
 use axum::response::Response;
 use bytes::Bytes;
 use model::{KeyRange, Rejection, Revision};
-use node::{Error, FolderRequest, ReaderId, WatchMessage, WatchRequest, WatchStream};
+use node::{Error, FolderRequest, MemoryReservation, ReaderId, WatchMessage, WatchRequest, WatchStream};
 use recipes::ResourceKind;
 use recipes::names::Namespace;
 use serde::Serialize;
@@ -53,6 +54,9 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Typical size of a changed name.
 const NAME_BYTES: usize = 32;
+
+/// Memory of a changed name beside its text.
+const ENTRY_BYTES: usize = 64;
 
 /// Capacity of the queue between the hub and the connection, in messages.
 const QUEUED_MESSAGES: usize = 16;
@@ -221,12 +225,42 @@ struct ListStream {
     list: List,
     phase: Phase,
     /// Names of entries that have changed up to `seen` and were not sent yet.
-    changed: BTreeSet<Bytes>,
+    changed: ChangedNames,
     seen: Revision,
     /// Earliest time of the next event with changes.
     due: Instant,
     heartbeat: Heartbeat,
     request_id: String,
+}
+
+/// Names of changed entries with their memory.
+#[derive(Default)]
+struct ChangedNames {
+    names: BTreeSet<Bytes>,
+    bytes: usize,
+    memory: Option<MemoryReservation>,
+}
+
+impl ChangedNames {
+    fn insert(&mut self, name: Bytes) {
+        let bytes = ENTRY_BYTES + name.len();
+        if self.names.insert(name) {
+            self.bytes += bytes;
+        }
+    }
+
+    fn remove(&mut self, name: &Bytes) {
+        if self.names.remove(name) {
+            self.bytes -= ENTRY_BYTES + name.len();
+        }
+    }
+
+    /// Counts the present memory of the names for a user.
+    fn count(&mut self, rest: &Rest, caller: &Caller) -> Result<(), Error> {
+        self.memory = None;
+        self.memory = rest.count_kept(caller, self.bytes)?;
+        Ok(())
+    }
 }
 
 impl ListStream {
@@ -242,7 +276,7 @@ impl ListStream {
         let mut heartbeat = heartbeat.while_readable(&rest.handle, &list.caller, range);
         heartbeat.beat_at_least_every(PROGRESS_INTERVAL);
         let since = since.check(rest.epoch(), rest.handle.revision());
-        let (changed, seen, due) = (BTreeSet::new(), Revision::ZERO, Instant::now());
+        let (changed, seen, due) = (ChangedNames::default(), Revision::ZERO, Instant::now());
         let mut stream = Self { rest, list, phase: Phase::Over, changed, seen, due, heartbeat, request_id };
         stream.phase = match since {
             Ok(cursor) => stream.live_after(cursor.revision).await,
@@ -254,7 +288,7 @@ impl ListStream {
 
     async fn live_after(&mut self, revision: Revision) -> Phase {
         (self.seen, self.due) = (revision, Instant::now());
-        self.changed.clear();
+        self.changed = ChangedNames::default();
         let stream = self.rest.handle.watch(QUEUED_MESSAGES);
         stream.set_reader(ReaderId::of_user(&self.list.caller.user));
         let range = KeyRange::prefix(self.list.prefix.clone());
@@ -264,6 +298,7 @@ impl ListStream {
 
     /// Renders a part of the list.
     async fn send_part(&mut self, from: Bytes, revision: Revision) -> Frame {
+        let _turn = self.rest.rendering.turn_to_read(&self.list.caller).await;
         let (part, next) = match self.list.part(&self.rest, from, revision).await {
             Ok(part) => part,
             Err(error) => return self.fail(error),
@@ -279,8 +314,9 @@ impl ListStream {
 
     /// Renders the changes, or as many as fit in an event.
     async fn send_changes(&mut self) -> Option<Frame> {
+        let _turn = self.rest.rendering.turn_to_read(&self.list.caller).await;
         self.due = Instant::now() + PACE;
-        let names: Vec<Bytes> = self.changed.iter().take(ITEMS_MAX).cloned().collect();
+        let names: Vec<Bytes> = self.changed.names.iter().take(ITEMS_MAX).cloned().collect();
         let revision = self.rest.handle.revision();
         let mut change = ListChange { items: Vec::new(), gone: Vec::new(), revision: revision.get() };
         let (mut size, mut used) = (PageSize::default(), 0);
@@ -295,15 +331,18 @@ impl ListStream {
             }
             consume_budget().await;
         }
-        names[..used].iter().for_each(|name| _ = self.changed.remove(name));
+        names[..used].iter().for_each(|name| self.changed.remove(name));
+        if let Err(error) = self.changed.count(&self.rest, &self.list.caller) {
+            return Some(self.fail(error));
+        }
         let frame = Frame::event("change", &change);
-        Some(if self.changed.is_empty() { frame.resumable(&self.rest.cursor(self.seen)) } else { frame })
+        Some(if self.changed.names.is_empty() { frame.resumable(&self.rest.cursor(self.seen)) } else { frame })
     }
 
     /// Ends the stream with a problem. If the cause persists, the client gets it as a proper answer when it connects
     /// again.
     fn fail(&mut self, error: Error) -> Frame {
-        self.phase = Phase::Over;
+        (self.phase, self.changed) = (Phase::Over, ChangedNames::default());
         let revision = self.rest.handle.revision();
         Frame::event("problem", &Problem::of_read(error).into_document(self.request_id.clone(), revision))
     }
@@ -315,8 +354,11 @@ impl ListStream {
             WatchMessage::Events(events) => {
                 for selection in events.selections() {
                     let (list, changed) = (&self.list, &mut self.changed);
-                    let names = || changed.extend(selection.iter().map(|event| list.name_in(&event.kv.key)));
+                    let names = || selection.iter().for_each(|event| changed.insert(list.name_in(&event.kv.key)));
                     self.rest.rendering.run(&list.namespace, selection.len() * NAME_BYTES, names).await;
+                    if let Err(error) = self.changed.count(&self.rest, &self.list.caller) {
+                        return Some(self.fail(error));
+                    }
                     self.seen = selection.revision();
                 }
                 None
@@ -325,7 +367,7 @@ impl ListStream {
                 self.seen = revision.max(self.seen);
                 let progress = Progress { revision: self.seen.get() };
                 let cursor = self.rest.cursor(self.seen);
-                self.changed.is_empty().then(|| Frame::event("progress", &progress).resumable(&cursor))
+                self.changed.names.is_empty().then(|| Frame::event("progress", &progress).resumable(&cursor))
             }
             WatchMessage::Compacted { .. } => {
                 let from = self.rest.cursor(self.seen).to_string();
@@ -354,7 +396,8 @@ impl Source for ListStream {
                 Phase::Snapshot { from, revision } => return Some(self.send_part(from, revision).await),
                 Phase::Live(stream) => stream,
             };
-            let (due, has_changes, has_room) = (self.due, !self.changed.is_empty(), self.changed.len() < CHANGED_MAX);
+            let (due, has_changes, has_room) =
+                (self.due, !self.changed.names.is_empty(), self.changed.names.len() < CHANGED_MAX);
             let news = async {
                 tokio::select! {
                     biased;

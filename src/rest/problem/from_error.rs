@@ -67,6 +67,7 @@ impl Problem {
             }
             Error::Rejected(rejection) => match kind_of_rejection(*rejection) {
                 Kind::Unauthenticated => Self::new(Kind::Unauthenticated, format!("{error}; {HOW_TO_AUTHENTICATE}")),
+                Kind::TooManyRequests => Self::new(Kind::TooManyRequests, error.to_string()).retry_after(RETRY_DELAY),
                 kind => Self::new(kind, error.to_string()),
             },
             Error::Invalid(_) | Error::PasswordTooLong | Error::VerifyOnly => Self::invalid(error.to_string()),
@@ -118,6 +119,7 @@ const fn kind_of_rejection(rejection: Rejection) -> Kind {
         Rejection::LeaseExists => Kind::SessionConflict,
         Rejection::ClaimNotHeld { .. } => Kind::FencingTokenStale,
         Rejection::QuotaExceeded { .. } => Kind::QuotaExceeded,
+        Rejection::TooManyLeases => Kind::TooManyRequests,
     }
 }
 

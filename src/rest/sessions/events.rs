@@ -6,6 +6,8 @@
 //!
 //! After each change of the session's keys, the stream reads the claims with these keys, and sends the difference to the last known state. After a
 //! gap in the changes, it reads all claims. So it misses only claims that appeared and disappeared within the gap.
+//!
+//! The known claims count for the user, as the keys that it follows. Above that limit, a stream with many claims ends.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -17,7 +19,7 @@ use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use model::{KeyRange, Revision, Right};
-use node::{Claim, DisconnectGrace, SessionChange, SessionFact, SessionFeed};
+use node::{Claim, DisconnectGrace, MemoryReservation, SessionChange, SessionFact, SessionFeed};
 use recipes::names::{Namespace, SessionId};
 use serde::Serialize;
 use tokio::task::coop::consume_budget;
@@ -33,6 +35,9 @@ use crate::sessions::claims::{CLAIMS_MAX, SessionClaim, claimed_resources};
 use crate::sessions::notice::{Notice, NoticeKind};
 use crate::sessions::{Session, SessionState, find_record, not_found};
 use crate::state::Rest;
+
+/// Memory of a known claim and of the wait for its grant, beside the copies of its path.
+const CLAIM_BYTES: usize = 1024;
 
 /// The end of a claim or a candidacy.
 #[derive(Debug, Serialize, ToSchema)]
@@ -140,11 +145,13 @@ pub(crate) async fn follow(
         is_over: false,
         feed,
         claims: BTreeMap::new(),
+        memory: None,
         decisions: FuturesUnordered::new(),
         frames: VecDeque::new(),
     };
     events.set_interval();
     events.read_claims(|_| true).await;
+    events.count_claims().map_err(Problem::of_read)?;
     let claims = events.claims.values().map(|known| known.claim.clone()).collect();
     events.frames = VecDeque::from([Frame::event("session", &SessionState { session, claims })]);
     Ok(respond(framing, events))
@@ -164,6 +171,8 @@ struct SessionEvents {
     feed: SessionFeed,
     /// The claims in the state that was sent last, by the path of their lock or election.
     claims: BTreeMap<String, KnownClaim>,
+    /// The reservation for `claims` and `decisions`.
+    memory: Option<MemoryReservation>,
     /// One future for each waiting claim, which ends when the claim no longer waits.
     decisions: FuturesUnordered<BoxFuture<'static, Trigger>>,
     frames: VecDeque<Frame>,
@@ -226,6 +235,20 @@ impl SessionEvents {
             Trigger::Fact(Some(SessionFact::Ended)) => self.end(),
             Trigger::Fact(None) => self.resume().await,
         }
+        // After a refusal, the client gets the reason when it connects again.
+        let _ = self.count_claims();
+    }
+
+    /// Counts the memory of the known claims for the user. Above the user's limit, the stream ends.
+    fn count_claims(&mut self) -> Result<(), node::Error> {
+        let bytes = self.claims.keys().map(|path| CLAIM_BYTES + 4 * path.len()).sum();
+        self.memory = None;
+        self.memory = self.rest.count_kept(&self.caller, bytes).inspect_err(|_| {
+            self.stop();
+            self.claims.clear();
+            self.decisions.clear();
+        })?;
+        Ok(())
     }
 
     /// Sets the interval of blank lines, so that the client notices a dead connection in time. The connection may break only on the member's side,
@@ -299,6 +322,7 @@ impl SessionEvents {
     /// Reads new claims, and known claims on resources for which `is_touched` is true. Checks that the other claims still exist. Sends all
     /// differences.
     async fn read_claims(&mut self, is_touched: impl Fn(&Resource) -> bool) {
+        let _turn = self.rest.rendering.turn_to_read(&self.caller).await;
         // The end of a session has an event of its own.
         if self.has_ended() {
             return;

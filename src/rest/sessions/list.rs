@@ -82,7 +82,10 @@ async fn show_some(rest: &Rest, caller: &Identity, namespace: &Namespace, ids: &
     for (at, id) in ids.into_iter().enumerate() {
         let life = lifetimes.as_ref().map(|lifetimes| lifetimes.get(at).copied().flatten());
         // Without an answer of the leader, a session counts as alive if this member has its lease.
-        if life == Some(None) || !is_of(rest, namespace, id) {
+        if life == Some(None)
+            || !is_of(rest, namespace, id)
+            || rest.handle.leases().permit_ttl(caller, id.lease()).is_err()
+        {
             continue;
         }
         let record = rest.at(caller, revision).key(namespace.session_record(id)).await.map_err(Problem::of_read)?;

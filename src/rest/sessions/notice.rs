@@ -50,7 +50,8 @@ impl Notice {
     /// The last notice to the session. The member reads it with its own rights, so show it only to a client that may read the claim.
     pub(crate) async fn find(rest: &Rest, namespace: &Namespace, session: SessionId) -> Option<Self> {
         let kv = rest.latest(&Identity::cluster()).key(namespace.notice_key(session)).await.ok()??;
-        Self::read(&kv.value)
+        // Any writer of the namespace can write this key without the lease.
+        Self::read(&kv.value).filter(|_| kv.lease == session.lease())
     }
 
     /// Whether it is about the breaking of this claim.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use model::{KeyValue, LeaseId};
+use model::{Identity, KeyValue, LeaseId};
 use node::LeaseLife;
 use recipes::{LockDelay, SESSION_BOUND};
 use serde::{Deserialize, Serialize};
@@ -87,7 +87,12 @@ impl Lifetime {
         }
     }
 
-    /// The lifetime of the session of a lease; empty if it has ended.
+    /// The lifetime of a session whose id comes from a path or from the name of a key. It is empty if the caller may not read it.
+    pub(crate) fn of_named(rest: &Rest, caller: &Identity, lease: LeaseId) -> Self {
+        rest.handle.leases().permit_ttl(caller, lease).map(|()| Self::of(rest, lease)).unwrap_or_default()
+    }
+
+    /// The lifetime of a session; empty if it has ended. The lease must have a key that the caller may read or use.
     pub(crate) fn of(rest: &Rest, lease: LeaseId) -> Self {
         rest.handle.leases().known_ttl(lease).map(Self::of_ttl).unwrap_or_default()
     }

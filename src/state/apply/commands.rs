@@ -19,6 +19,7 @@ use crate::apply::recipe_ledger::BatchLedger;
 use crate::apply::write_batch::{Granted, WriteBatch, Written};
 use crate::apply::{expiry, txn};
 use crate::facts::alarm::{self, Alarms};
+use crate::facts::lease::refuse_notice;
 use crate::facts::permission::{Caller, permit};
 use crate::facts::{cluster_note, downgrade};
 use crate::layers::ReadView;
@@ -119,6 +120,8 @@ impl Machine {
             Command::Compact { revision } => self.compact(group, revision).map_err(ReadError::from),
             Command::LeaseGrant { id, ttl, is_chosen } => {
                 let granted = Granted { id, ttl, key: None, owner: identity.lease_owner().into(), is_chosen };
+                let admitted = self.shared.leases.read().admit_lease(&granted.owner);
+                admitted.or_else(|refusal| self.auth.permit_root(identity).map_err(|_| refusal))?;
                 self.grant(group, granted).map_err(ReadError::from)
             }
             Command::LeaseTtl { id, ttl } => self.change_ttl(group, id, ttl).map_err(ReadError::from),
@@ -159,7 +162,7 @@ impl Machine {
         guards: &[Guard],
         command: &Command,
     ) -> Result<(), ReadError> {
-        let caller = Caller { identity, rights: self.auth.rights(identity)? };
+        let caller = Caller { identity, rights: self.auth.present_rights(identity)? };
         let mut batch = WriteBatch::new(&group.view, &self.shared.leases);
         let mut ledger = BatchLedger {
             batch: &mut batch,
@@ -196,7 +199,7 @@ impl Machine {
         command: impl FnOnce(&mut WriteBatch<'_>, bool) -> Result<Outcome, ReadError>,
     ) -> Result<Outcome, ReadError> {
         let auth = Arc::clone(&self.auth);
-        let rights = auth.rights(identity)?;
+        let rights = auth.present_rights(identity)?;
         let is_limited = !rights.is_all();
         let (outcome, written) = self.write(group, Caller { identity, rights }, |batch, _| {
             if is_limited {
@@ -205,6 +208,7 @@ impl Machine {
             command(batch, is_limited)
         })?;
         if is_limited {
+            written.events.iter().try_for_each(|event| refuse_notice(&event.kv.key, event.kv.lease))?;
             self.shared.leases.read().admit(&written.events)?;
         }
         self.shared.tenants.read().admit(&written.events)?;
@@ -227,7 +231,10 @@ impl Machine {
             if written.events.iter().any(is_too_long) {
                 return Err(Rejection::RequestTooLarge.into());
             }
-            self.shared.leases.read().permit_records(&written.events, &written.ended, identity, rights)?;
+            let leases = self.shared.leases.read();
+            leases.permit_records(&written.events, &written.ended, identity, rights)?;
+            leases.permit_spanning(&written.events, rights)?;
+            written.granted.iter().try_for_each(|granted| leases.admit_lease(&granted.owner))?;
         }
         Ok((outcome, written))
     }
@@ -254,7 +261,7 @@ impl Machine {
     ) -> Result<(Outcome, Written), ReadError> {
         let auth = Arc::clone(&self.auth);
         let of_timer = if identity.is_cluster() && auth.enabled { rights_of_timer(recipe) } else { None };
-        let caller = Caller { identity, rights: of_timer.as_ref().map_or_else(|| auth.rights(identity), Ok)? };
+        let caller = Caller { identity, rights: of_timer.as_ref().map_or_else(|| auth.present_rights(identity), Ok)? };
         let required = recipe.permission();
         let is_space_used_up = self.alarms.is_space_used_up();
         self.write(group, caller, |batch, queues| {

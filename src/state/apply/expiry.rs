@@ -30,9 +30,12 @@ const SESSION_RECORDS_MAX: usize = 16;
 /// Maximum size of the values that are examined as records of claims on several lines. Parsing them can take 0.2 s.
 const RECORD_BYTES_MAX: usize = 4 * 1024 * 1024;
 
-/// Maximum number of keys on all leases that one command of a user other than root ends. The trip of the largest cyclic
-/// barrier ends 20,000.
+/// Maximum number of keys on all leases that one command of a user other than root ends, with [`ENDED_LEASE_KEYS`] for each
+/// lease. The trip of the largest cyclic barrier just fits.
 const ENDED_KEYS_MAX: i64 = if cfg!(test) { 100 } else { 24_000 };
+
+/// Number of keys that cost as much as the end of a lease.
+const ENDED_LEASE_KEYS: i64 = 4;
 
 /// Maximum [weight](DataSize::weight) of all lines that the end of a session examines.
 const EXAMINED_WEIGHT_MAX: i64 = LINE_WEIGHT_MAX / 2;
@@ -80,7 +83,7 @@ pub(crate) fn end_without_key(
     // The limit comes first, because it also bounds the check of the rights to these keys.
     if !rights.is_all() && leases.len() > 1 {
         let all: DataSize = leases.iter().map(|lease| batch.leases().read().size(*lease)).sum();
-        if all.keys > ENDED_KEYS_MAX || all.kib > DataSize::USER_KIB_MAX {
+        if all.keys + ENDED_LEASE_KEYS * leases.len() as i64 > ENDED_KEYS_MAX || all.kib > DataSize::USER_KIB_MAX {
             return Err(Rejection::RequestTooLarge.into());
         }
     }

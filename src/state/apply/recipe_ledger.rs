@@ -18,6 +18,7 @@ use recipes::{Ledger, Owner, Queue, contender_key};
 use crate::apply::queues::{LINE_WEIGHT_MAX, Queues};
 use crate::apply::write_batch::WriteBatch;
 use crate::facts::auth::Auth;
+use crate::facts::lease::refuse_notice;
 use crate::facts::permission::Caller;
 use crate::read::range::COST_MAX;
 use crate::{DataSize, ReadError};
@@ -38,7 +39,7 @@ pub(crate) struct BatchLedger<'a, 'd> {
     pub(crate) right: Right,
     /// Whether puts are allowed; otherwise only deletes are.
     pub(crate) has_space: bool,
-    /// The last lease that a put has checked. The result does not change during a command.
+    /// The last lease to which the caller may attach keys. The result does not change during a command.
     pub(crate) permitted: LeaseId,
     /// The prefixes of the lines that were charged, if the command is [limited](Self::limit).
     pub(crate) charged_lines: Option<BTreeSet<Bytes>>,
@@ -54,6 +55,12 @@ impl BatchLedger<'_, '_> {
     fn may_write(&self, key: &[u8]) -> Result<(), Rejection> {
         let rights = self.caller.rights;
         rights.may_with_key(Right::Write, key).or_else(|_| rights.may_with_key(self.right, key))
+    }
+
+    fn permit_lease(&mut self, lease: LeaseId) -> Result<(), Rejection> {
+        self.caller.may_write_lease(self.batch.leases(), lease)?;
+        self.permitted = lease;
+        Ok(())
     }
 
     /// A write reads the key's present version again. For users other than root, that counts towards the limit of reads.
@@ -125,7 +132,7 @@ impl Ledger for BatchLedger<'_, '_> {
                 return Ok(());
             }
             Owner::Contender { lease, .. } | Owner::Participant(lease) => {
-                return Ok(self.caller.may_write_lease(self.batch.leases(), lease)?);
+                return Ok(self.permit_lease(lease)?);
             }
             Owner::OfKey(key) => key,
             Owner::FirstInLine(prefix) => {
@@ -137,7 +144,7 @@ impl Ledger for BatchLedger<'_, '_> {
         let lease = self.get(key)?.map_or(LeaseId::NONE, |kv| kv.lease);
         match self.caller.rights.may_with_key(Right::Write, key) {
             Ok(()) => Ok(()),
-            Err(_) => Ok(self.caller.may_write_lease(self.batch.leases(), lease)?),
+            Err(_) => Ok(self.permit_lease(lease)?),
         }
     }
 
@@ -163,12 +170,13 @@ impl Ledger for BatchLedger<'_, '_> {
     fn put(&mut self, key: Bytes, value: Bytes, lease: LeaseId) -> Result<(), ReadError> {
         self.may_write(&key)?;
         self.check_write_cost()?;
-        // For the subject of an access token, the owner of the command was checked instead.
-        if self.caller.identity.grant.is_none() && lease.is_some() && lease != self.permitted {
-            self.caller.may_write_lease(self.batch.leases(), lease)?;
-            self.permitted = lease;
+        // A token may rewrite a key on any lease, because the owner of the command was checked. A further key needs the right to the lease.
+        let is_rewrite = || self.caller.identity.grant.is_some() && self.batch.leases().read().has_key(lease, &key);
+        if lease.is_some() && lease != self.permitted && !is_rewrite() {
+            self.permit_lease(lease)?;
         }
         if !self.caller.rights.is_all() {
+            refuse_notice(&key, lease)?;
             self.batch.leases().read().admit_to(lease, DataSize { keys: 1, kib: 0 })?;
         }
         let put = PutRequest { key, value, lease, ..PutRequest::default() };
@@ -200,6 +208,10 @@ impl Ledger for BatchLedger<'_, '_> {
         self.batch.leases().read().is_foreign(id, self.caller.identity)
     }
 
+    fn owns_lease(&self, id: LeaseId) -> bool {
+        self.batch.leases().read().info(id).is_some_and(|lease| self.caller.identity.owns(&lease.owner))
+    }
+
     fn ends_with(&self, id: LeaseId, key: &Bytes) -> bool {
         self.batch.leases().read().ends_with(id, key)
     }
@@ -220,9 +232,9 @@ impl Ledger for BatchLedger<'_, '_> {
     fn as_member<T>(&mut self, act: impl FnOnce(&mut Self) -> T) -> T {
         static MEMBER: Identity = Identity::cluster();
         let member = Caller { identity: &MEMBER, rights: Rights::all() };
-        let of_the_user = std::mem::replace(&mut self.caller, member);
+        let of_the_user = (std::mem::replace(&mut self.caller, member), self.permitted);
         let done = act(self);
-        self.caller = of_the_user;
+        (self.caller, self.permitted) = of_the_user;
         done
     }
 }

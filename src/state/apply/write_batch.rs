@@ -18,7 +18,7 @@ use parking_lot::RwLock;
 use crate::copies::Copies;
 use crate::facts::lease::LeaseTable;
 use crate::layers::ReadView;
-use crate::read::count::CountedBlocks;
+use crate::read::count::count_by;
 use crate::read::key_counts::{self, BLOCK_KEYS_MAX};
 use crate::read::lookup;
 use crate::read::range::{COST_MAX, Keys, cost};
@@ -46,11 +46,10 @@ pub(crate) struct WriteBatch<'a> {
     singles: Vec<usize>,
     /// Those places by key, up to the last search among many keys.
     index: RefCell<BTreeMap<Bytes, usize>>,
-    counted: RefCell<CountedBlocks>,
-    /// The store, as far as the command has read it, without the keys of wide deletes.
+    /// The store before the command, as far as scans and counts have recorded it.
     parts: RefCell<ReadParts>,
-    /// The store, as far as [`Self::scan_before`] has read it. Wide deletes do not change these parts.
-    parts_before: RefCell<ReadParts>,
+    /// The ranges of wide deletes, as parts without keys.
+    deleted: ReadParts,
     /// Keys as they were before the command, if it [reads ahead](Self::read_ahead).
     looked_up: RefCell<Option<BTreeMap<Bytes, Option<KeyValue>>>>,
     /// Whether scans record what they read.
@@ -98,9 +97,8 @@ impl<'a> WriteBatch<'a> {
             runs: Vec::new(),
             singles: Vec::new(),
             index: RefCell::default(),
-            counted: RefCell::default(),
             parts: RefCell::default(),
-            parts_before: RefCell::default(),
+            deleted: ReadParts::default(),
             looked_up: RefCell::default(),
             records_scans: false,
             cost: Cell::new(0),
@@ -365,7 +363,7 @@ impl<'a> WriteBatch<'a> {
                 }
                 self.deletes_left = left;
                 self.add_run(events);
-                self.parts.get_mut().clear(range);
+                self.deleted.clear(range);
             }
         }
         let victims = || self.events[first..].iter().filter_map(|event| event.previous.as_ref());
@@ -422,28 +420,39 @@ impl<'a> WriteBatch<'a> {
     /// The parts of a range that the next scan reads from the store.
     #[cfg(test)]
     pub(crate) fn unread(&self, range: &KeyRange) -> Vec<KeyRange> {
-        let unread = |piece| if let Piece::Unread(part) = piece { Some(part) } else { None };
-        self.parts.borrow().pieces(range).into_iter().filter_map(unread).collect()
+        self.parts.borrow().unread(range)
     }
 
     /// The keys of a range before the command. The scan records what it reads, because ranges can be nested.
     pub(crate) fn scan_before(&self, range: &KeyRange) -> Merge<'_> {
-        let pieces = self.parts_before.borrow().pieces(range);
-        Merge::new(vec![Box::new(
-            pieces.into_iter().flat_map(|piece| self.read_piece(piece, Some(&self.parts_before))),
-        )])
+        Merge::new(vec![self.read_before(range, true)])
     }
 
-    /// Reads a piece, and records it in `record`.
-    fn read_piece<'s>(&'s self, piece: Piece, record: Option<&'s RefCell<ReadParts>>) -> Lane<'s> {
-        let open = |part| Merge::open(self.view, part, self.view.revision);
+    /// Reads the keys of a range before the command, from the recorded parts where possible.
+    fn read_before<'s>(&'s self, range: &KeyRange, records: bool) -> Lane<'s> {
+        let pieces = self.parts.borrow().pieces(range);
+        Box::new(pieces.into_iter().flat_map(move |piece| self.read_piece(piece, records)))
+    }
+
+    fn read_piece(&self, piece: Piece, records: bool) -> Lane<'_> {
+        let open = |part: &KeyRange| Merge::open(self.view, part, self.view.revision);
         match piece {
             Piece::Read(keys) => Box::new(keys.candidates().map(Ok)),
-            Piece::Unread(part) => match record {
-                Some(parts) => Box::new(Recorder::new(open(&part), part, parts)),
-                None => Box::new(open(&part).map(|found| Ok(found?.into_candidate()))),
-            },
+            Piece::Unread(part) if records => Box::new(Recorder::new(open(&part), part, &self.parts)),
+            Piece::Unread(part) => Box::new(open(&part).map(|found| Ok(found?.into_candidate()))),
         }
+    }
+
+    /// The number of keys in a range before the command. A block can be very large until its split, so recorded keys are not visited again.
+    fn count_before(&self, range: &KeyRange) -> Result<i64, Fault> {
+        let pieces = self.parts.borrow().pieces(range);
+        let count = |piece| match piece {
+            Piece::Read(keys) => Ok(keys.count() as i64),
+            unread @ Piece::Unread(_) => {
+                self.read_piece(unread, self.records_scans).map(|key| key.map(|_| 1_i64)).sum()
+            }
+        };
+        pieces.into_iter().map(count).sum()
     }
 }
 
@@ -454,29 +463,26 @@ impl Keys for WriteBatch<'_> {
     }
 
     fn scan<'s>(&'s self, range: &KeyRange) -> Merge<'s> {
-        // Wide deletes are not among them, because the parts lack their keys already.
+        // Wide deletes are not among them, because the scan leaves their ranges out.
         let written = self.singles_in(range).into_iter().map(|event| {
             let version = (event.kind == EventKind::Put).then(|| Version::Whole(event.kv.clone()));
             Ok(Candidate { key: event.kv.key.clone(), revision: event.kv.mod_revision, version })
         });
         let mut lanes: Vec<Lane<'s>> = vec![Box::new(written)];
-        let pieces = self.parts.borrow().pieces(range);
-        match &pieces[..] {
-            [Piece::Unread(part)] if !self.records_scans => {
-                lanes.extend(scan::lanes(self.view, part, self.view.revision));
-            }
-            _ => {
-                let record = self.records_scans.then_some(&self.parts);
-                lanes.push(Box::new(pieces.into_iter().flat_map(move |piece| self.read_piece(piece, record))));
-            }
+        let parts = self.deleted.unread(range);
+        match &parts[..] {
+            [part] if !self.records_scans => lanes.extend(scan::lanes(self.view, part, self.view.revision)),
+            _ => lanes
+                .push(Box::new(parts.into_iter().flat_map(move |part| self.read_before(&part, self.records_scans)))),
         }
         Merge::new(lanes)
     }
 
     fn count(&self, range: &KeyRange, _looks_max: usize) -> Result<Option<i64>, Fault> {
         let written = self.written_in(range).map(key_counts::step);
-        let before = self.counted.borrow_mut().count(self.view, range)?;
-        Ok(Some(before + written.sum::<i64>()))
+        let before =
+            count_by(self.view, range, self.view.revision, i64::MAX, |edge| self.count_before(edge).map(Some))?;
+        Ok(before.map(|before| before + written.sum::<i64>()))
     }
 }
 

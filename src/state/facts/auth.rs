@@ -124,29 +124,6 @@ impl Auth {
         self.roles.keys().map(String::as_str)
     }
 
-    /// The rights of `identity`. With authentication disabled, all. The subject of an access token has those of the
-    /// token.
-    ///
-    /// # Errors
-    ///
-    /// [`Rejection::UserNameEmpty`] without a user, [`Rejection::AuthOldRevision`] if the user authenticated before the
-    /// last change, [`Rejection::PermissionDenied`] if the user no longer exists.
-    pub fn rights<'a>(&'a self, identity: &'a Identity) -> Result<&'a Rights, Rejection> {
-        if !self.enabled || identity.is_cluster() {
-            return Ok(Rights::all());
-        }
-        if let Some(grant) = &identity.grant {
-            return Ok(grant.rights());
-        }
-        if identity.user.is_empty() || identity.auth_revision == 0 {
-            return Err(Rejection::UserNameEmpty);
-        }
-        if identity.auth_revision < self.revision {
-            return Err(Rejection::AuthOldRevision);
-        }
-        self.user(&identity.user).map(|user| &user.rights).ok_or(Rejection::PermissionDenied)
-    }
-
     /// Checks that the identity is root. As in etcd, changes since the authentication do not matter, because the user's
     /// role is looked up now.
     ///
@@ -166,8 +143,8 @@ impl Auth {
         self.present_rights(identity).map(drop)
     }
 
-    /// The present rights of an identity, regardless of the time of its authentication. Waiting requests and streams need them, because they
-    /// outlive changes of users and roles.
+    /// The present rights of an identity. Proposals, waiting requests and streams outlive changes of users and roles. While authentication is
+    /// disabled, each identity has all rights. The subject of an access token has the rights of the token.
     ///
     /// # Errors
     ///

@@ -79,10 +79,8 @@ impl Auth {
         if !self.enabled {
             return Err(Rejection::AuthNotEnabled);
         }
-        if auth_revision != self.revision {
-            return Err(Rejection::AuthOldRevision);
-        }
-        if self.user(user).is_some() { Ok(()) } else { Err(Rejection::AuthFailed) }
+        self.user(user).ok_or(Rejection::AuthFailed)?;
+        if self.is_login_current(user, auth_revision) { Ok(()) } else { Err(Rejection::AuthOldRevision) }
     }
 
     fn find_user(&self, name: &str) -> Result<&User, Rejection> {

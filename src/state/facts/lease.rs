@@ -8,16 +8,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
-use model::{Event, Identity, LeaseId, Rejection, Right, Rights};
-use recipes::names::notified_session;
+use model::{Event, Identity, KeyRange, LeaseId, Rejection, Right, Rights, namespace_of};
+use recipes::names::{VERBATIM_NAMESPACE, notified_session};
 use recipes::sync::candidacy_of_leader;
-use recipes::{InUse, ResourceCounts, is_session_record};
+use recipes::{InUse, ResourceCounts, SESSION_RECORDS, contender_key, is_session_record};
 
 use crate::format::{self, LeaseRecord};
 use crate::{DataSize, Fault};
 
 /// Maximum number of exempt keys that the check of a lease passes.
 const EXEMPT_KEYS_MAX: usize = 1000;
+
+/// Maximum number of leases of a user other than root, or of a subject with all its tokens.
+const USER_LEASES_MAX: usize = if cfg!(test) { 200 } else { 200_000 };
 
 /// The rights by which a client attaches keys to its own lease.
 const OWN_KEYS: [Right; 3] = [Right::Write, Right::TakePart, Right::Acknowledge];
@@ -66,13 +69,15 @@ impl Lease {
     /// them, as in etcd. The owner needs less: a right to each key that it has attached itself, directly or by a recipe.
     /// Until it has attached one, nothing shows the tenant of the lease. So a token must have the rights of the granting one.
     fn permit(&self, id: LeaseId, identity: &Identity, rights: &Rights) -> Result<(), Rejection> {
-        let is_given = |key: &Bytes| self.is_given(id, key);
         let is_permitted = if rights.is_all() {
             true
         } else if identity.owns(&self.owner) {
-            let is_of_tenant = !self.keys.is_empty() || *identity.lease_owner() == *self.owner;
+            let is_given = |key: &Bytes| cause_of(key, id).is_some();
+            let has_own_key = !self.keys.iter().take(EXEMPT_KEYS_MAX).all(is_given);
+            let is_of_tenant = has_own_key || *identity.lease_owner() == *self.owner;
             is_of_tenant && self.is_within(rights, &OWN_KEYS, is_given)
         } else {
+            let is_given = |key: &Bytes| self.has_cause_of(key, id);
             // Any client that can attach a key may have granted a lease without an owner.
             let may_have_granted = || self.owner.is_empty() && OWN_KEYS.iter().any(|right| rights.has_granted(*right));
             (!self.keys.is_empty() || may_have_granted()) && self.is_within(rights, &[Right::Write], is_given)
@@ -86,13 +91,26 @@ impl Lease {
         beyond.by_ref().take(EXEMPT_KEYS_MAX).all(is_exempt) && beyond.next().is_none()
     }
 
-    /// Whether the recipe of another client attaches this key because of another key of the lease: a notice because of the
-    /// session's record, or a leadership because of the candidacy. The rights to that other key decide for both. So a check
-    /// passes at most two such keys for each granted range.
-    fn is_given(&self, id: LeaseId, key: &Bytes) -> bool {
-        let cause = notified_session(key, id).or_else(|| candidacy_of_leader(key, id));
-        cause.is_some_and(|cause| self.keys.contains(&cause))
+    /// Whether the lease has the [cause](cause_of) of this key. The rights to the cause then decide for both keys.
+    fn has_cause_of(&self, key: &Bytes, id: LeaseId) -> bool {
+        cause_of(key, id).is_some_and(|cause| self.keys.contains(&cause))
     }
+}
+
+/// The key because of which a member attaches `key` to a lease: the session's record for a notice, or the candidacy for a
+/// leadership. The owner never needs a right to such a `key`, because other clients can delete its cause.
+fn cause_of(key: &Bytes, id: LeaseId) -> Option<Bytes> {
+    notified_session(key, id).or_else(|| candidacy_of_leader(key, id))
+}
+
+/// Refuses a put of the notice to a session, for users other than root. The session trusts its notices, so only a recipe that has
+/// checked the right to the claim writes them.
+pub(crate) fn refuse_notice(key: &[u8], lease: LeaseId) -> Result<(), Rejection> {
+    if lease.is_some() && notified_session(key, lease).is_some() { Err(Rejection::PermissionDenied) } else { Ok(()) }
+}
+
+fn namespace(key: &[u8]) -> Option<&[u8]> {
+    namespace_of(key).map(|(name, _)| name)
 }
 
 /// All leases.
@@ -101,6 +119,8 @@ pub(crate) struct LeaseTable {
     leases: BTreeMap<LeaseId, Lease>,
     /// Counts derived from the attached keys.
     tally: ResourceCounts,
+    /// Number of leases of each [owner](Identity::owner), derived from the leases.
+    owned: BTreeMap<Box<str>, usize>,
     /// Records that the next flush writes.
     unflushed: LeaseRecords,
     /// Size of those records in memory, including replaced ones.
@@ -147,7 +167,7 @@ impl LeaseTable {
         if format::is_lease(key) {
             let (id, LeaseRecord { ttl, remaining, key, owner, is_chosen }) = format::decode_lease(key, record)?;
             let key = (!key.is_empty()).then(|| Bytes::copy_from_slice(key));
-            self.leases.insert(id, Lease { ttl, remaining, key, owner: owner.into(), is_chosen, ..Lease::default() });
+            self.insert(id, Lease { ttl, remaining, key, owner: owner.into(), is_chosen, ..Lease::default() });
         } else if format::is_attachment(key) {
             let (id, key, size) = format::decode_attachment(key, record)?;
             self.tally.add(&key);
@@ -208,6 +228,13 @@ impl LeaseTable {
         if fits { Ok(()) } else { Err(Rejection::RequestTooLarge) }
     }
 
+    /// Refuses a further lease of this [owner](Identity::lease_owner) beyond the limit for users other than root. The leases
+    /// of the cluster have no limit.
+    pub(crate) fn admit_lease(&self, owner: &str) -> Result<(), Rejection> {
+        let count = self.owned.get(Identity::owner_in(owner)).copied().unwrap_or(0);
+        if owner.is_empty() || count < USER_LEASES_MAX { Ok(()) } else { Err(Rejection::TooManyLeases) }
+    }
+
     /// Whether a key is attached to a lease.
     pub(crate) fn has_key(&self, id: LeaseId, key: &[u8]) -> bool {
         self.leases.get(&id).is_some_and(|lease| lease.keys.contains(key))
@@ -254,6 +281,36 @@ impl LeaseTable {
         Ok(())
     }
 
+    /// Checks the events that make a session span several namespaces. The writers of the session's namespace cannot close such a
+    /// session. So the client must be one of them.
+    pub(crate) fn permit_spanning(&self, events: &[Event], rights: &Rights) -> Result<(), Rejection> {
+        let mut attached = BTreeMap::<LeaseId, Vec<&Bytes>>::new();
+        for Event { kv, previous, .. } in events {
+            if kv.lease.is_some() && previous.as_ref().is_none_or(|previous| previous.lease != kv.lease) {
+                attached.entry(kv.lease).or_default().push(&kv.key);
+            }
+        }
+        for (id, added) in attached {
+            // The keys of a namespace are adjacent, so the first key and the last key stand for all.
+            let keys = self.leases.get(&id).map(|lease| &lease.keys);
+            let ends = || keys.into_iter().flat_map(|keys| keys.first().into_iter().chain(keys.last()));
+            let is_left = |name: &&[u8]| {
+                *name != VERBATIM_NAMESPACE.as_bytes()
+                    && ends().chain(added.iter().copied()).any(|key| namespace(key) != Some(*name))
+            };
+            let is_home = |name: &&[u8]| {
+                let record = || contender_key(&[b"/", *name, SESSION_RECORDS.as_bytes()].concat(), id);
+                ends().all(|key| namespace(key) == Some(*name)) && self.has_key(id, &record())
+            };
+            let present = ends().next().and_then(|key| namespace(key)).filter(is_left).filter(is_home);
+            let records = added.iter().filter(|key| is_session_record(key, id));
+            for name in records.filter_map(|key| namespace(key)).filter(is_left).chain(present) {
+                rights.may(Right::Write, &KeyRange::prefix([b"/", name, b"/"].concat().into()))?;
+            }
+        }
+        Ok(())
+    }
+
     /// See [`Reader::is_foreign`](crate::Reader::is_foreign).
     pub(crate) fn is_foreign(&self, id: LeaseId, identity: &Identity) -> bool {
         let is_of_another = |lease: &Lease| lease.is_chosen && !lease.owner.is_empty() && !identity.owns(&lease.owner);
@@ -264,11 +321,13 @@ impl LeaseTable {
     /// A client other than the owner needs the right to write the further keys, because the end deletes them.
     pub(crate) fn ends_for(&self, id: LeaseId, identity: &Identity, rights: &Rights) -> bool {
         self.leases.get(&id).is_some_and(|lease| {
-            let is_exempt = |key: &Bytes| lease.is_given(id, key) || is_session_record(key, id);
+            let is_owner = identity.owns(&lease.owner);
+            let is_given =
+                |key: &Bytes| if is_owner { cause_of(key, id).is_some() } else { lease.has_cause_of(key, id) };
+            let is_exempt = |key: &Bytes| is_given(key) || is_session_record(key, id);
             let is_own_key = |key: &Bytes| lease.key.as_ref() == Some(key);
             lease.is_within(rights, &OWN_KEYS, is_exempt)
-                && (identity.owns(&lease.owner)
-                    || lease.is_within(rights, &[Right::Write], |key| is_exempt(key) || is_own_key(key)))
+                && (is_owner || lease.is_within(rights, &[Right::Write], |key| is_exempt(key) || is_own_key(key)))
         })
     }
 
@@ -289,8 +348,27 @@ impl LeaseTable {
         }
         let lease = Lease { ttl, key, owner: owner.into(), is_chosen, ..Lease::default() };
         self.note(format::lease_key(id), Some(lease.record()));
-        self.leases.insert(id, lease);
+        self.insert(id, lease);
         Ok(())
+    }
+
+    fn insert(&mut self, id: LeaseId, lease: Lease) {
+        let owner = Identity::owner_in(&lease.owner);
+        match self.owned.get_mut(owner) {
+            Some(count) => *count += 1,
+            None => _ = self.owned.insert(owner.into(), 1),
+        }
+        self.leases.insert(id, lease);
+    }
+
+    fn remove(&mut self, id: LeaseId) -> Option<Lease> {
+        let lease = self.leases.remove(&id)?;
+        let owner = Identity::owner_in(&lease.owner);
+        match self.owned.get_mut(owner) {
+            Some(count) if *count > 1 => *count -= 1,
+            Some(_) | None => _ = self.owned.remove(owner),
+        }
+        Some(lease)
     }
 
     /// Changes the TTL of a lease and resets its saved remaining life. Returns false if the lease does not exist.
@@ -307,7 +385,10 @@ impl LeaseTable {
     pub(crate) fn disown(&mut self, user: &str) {
         let own = self.leases.iter().filter(|(_, lease)| *lease.owner == *user);
         for id in own.map(|(id, _)| *id).collect::<Vec<_>>() {
-            self.change(id, |lease| lease.owner = DELETED_USER.into());
+            let Some(lease) = self.remove(id) else { continue };
+            let lease = Lease { owner: DELETED_USER.into(), ..lease };
+            self.note(format::lease_key(id), Some(lease.record()));
+            self.insert(id, lease);
         }
     }
 
@@ -338,7 +419,7 @@ impl LeaseTable {
 
     /// Removes a lease. Returns the number of its keys.
     fn end(&mut self, id: LeaseId) -> usize {
-        let keys = self.leases.remove(&id).map(|lease| lease.keys).unwrap_or_default();
+        let keys = self.remove(id).map(|lease| lease.keys).unwrap_or_default();
         let count = keys.len();
         keys.iter().for_each(|key| self.tally.remove(key));
         if count <= NOTED_KEYS_MAX {

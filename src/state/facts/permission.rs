@@ -25,7 +25,7 @@ pub(crate) fn permit(
     identity: &Identity,
     command: &Command,
 ) -> Result<(), Rejection> {
-    let caller = || auth.rights(identity).map(|rights| Caller { identity, rights });
+    let caller = || auth.present_rights(identity).map(|rights| Caller { identity, rights });
     match command {
         Command::Put(put) => caller()?.may_put(leases, put),
         Command::Delete(delete) => caller()?.may_delete(delete),

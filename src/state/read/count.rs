@@ -57,7 +57,7 @@ pub(crate) fn count(view: &ReadView, range: &KeyRange, at: Revision, looks_max: 
 }
 
 /// Counts as [`count`] does. `read` counts the keys of a range that contains no whole block.
-fn count_by(
+pub(crate) fn count_by(
     view: &ReadView,
     range: &KeyRange,
     at: Revision,
@@ -74,51 +74,6 @@ fn count_by(
     };
     let before = read(&before)?;
     Ok(before.zip(after).map(|(before, after)| before + keys + after))
-}
-
-/// The keys of blocks that a command has read to count them. A command can count many ranges, and a block can be
-/// very large until its split, so the command reads each block only once.
-#[derive(Default)]
-pub(crate) struct CountedBlocks(Vec<(KeyRange, Vec<Bytes>)>);
-
-impl CountedBlocks {
-    /// The number of keys in `range` in the present state of `view`.
-    pub(crate) fn count(&mut self, view: &ReadView, range: &KeyRange) -> Result<i64, Fault> {
-        let count = count_by(view, range, view.revision, i64::MAX, |edge| self.count_edge(view, edge).map(Some))?;
-        Ok(count.expect("there is no limit"))
-    }
-
-    /// Number of blocks that were read.
-    #[cfg(test)]
-    pub(crate) const fn len(&self) -> usize {
-        self.0.len()
-    }
-
-    fn count_edge(&mut self, view: &ReadView, edge: &KeyRange) -> Result<i64, Fault> {
-        let (mut rest, mut count) = (edge.clone(), 0);
-        while !rest.is_empty() {
-            let block = view.shared.key_counts.read().block_of(rest.start());
-            let keys = self.keys(view, &block)?;
-            let first = keys.partition_point(|key| key < rest.start());
-            count += keys[first..].partition_point(|key| rest.contains(key));
-            let KeyRange::Span { end, .. } = block else { break };
-            rest = rest.rest_from(end);
-        }
-        Ok(i64::try_from(count).unwrap_or(i64::MAX))
-    }
-
-    fn keys(&mut self, view: &ReadView, block: &KeyRange) -> Result<&[Bytes], Fault> {
-        let known = self.0.iter().position(|(range, _)| range == block);
-        let at = match known {
-            Some(at) => at,
-            None => {
-                let keys = Merge::open(view, block, view.revision).map(|found| Ok(found?.into_key()));
-                self.0.push((block.clone(), keys.collect::<Result<_, Fault>>()?));
-                self.0.len() - 1
-            }
-        };
-        Ok(&self.0[at].1)
-    }
 }
 
 /// The blocks within `range` and their number of keys at `at`, if that costs less than reading the keys, and at most

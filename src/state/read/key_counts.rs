@@ -116,7 +116,7 @@ impl KeyCounts {
     }
 
     /// The range of the block with a key.
-    pub(super) fn block_of(&self, key: &Bytes) -> KeyRange {
+    fn block_of(&self, key: &Bytes) -> KeyRange {
         let start = self.blocks.range::<Bytes, _>(..=key).next_back().map_or(FIRST, |(start, _)| start.clone());
         self.range_of(&start).expect("it is the start of a block")
     }

@@ -20,6 +20,12 @@ const BYTES_OF_A_KEY: usize = 512;
 /// applied.
 pub(crate) const COST_MAX: usize = if cfg!(test) { 1_000 } else { 500_000 };
 
+/// Number of bytes of a value that count as one more key in a sort by value. The sort compares each value many times.
+const SORTED_BYTES_OF_A_KEY: usize = 64;
+
+/// Maximum of that cost for one value. A range has few large values, so each needs few comparisons.
+const SORT_COST_MAX: usize = if cfg!(test) { 2 } else { 64 };
+
 /// Number of keys that a sorted range with a smaller limit keeps between two sorts.
 const SORT_KEYS: usize = if cfg!(test) { 2 } else { 1024 };
 
@@ -61,7 +67,7 @@ impl Keys for KeysAt<'_> {
 /// A response and its cost.
 pub(crate) struct Answer {
     pub(crate) response: RangeResponse,
-    /// The sum of [`cost`] for all keys that were read.
+    /// The sum of [`cost`] for all keys that were read, and the cost of a sort by value.
     pub(crate) cost: usize,
 }
 
@@ -151,6 +157,9 @@ fn find(
         found.cost += cost(&kv);
         if !passes_filters(request, &kv) {
             continue;
+        }
+        if request.target == SortTarget::Value {
+            found.cost += (kv.value.len() / SORTED_BYTES_OF_A_KEY).min(SORT_COST_MAX);
         }
         // Otherwise the key would keep the memory of its value.
         let kv = if request.keys_only && request.target != SortTarget::Value {

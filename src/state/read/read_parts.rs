@@ -73,6 +73,12 @@ impl ReadParts {
         self.0.insert(key.clone(), rest);
     }
 
+    /// The pieces of a range that lie in no part, in ascending order.
+    pub(crate) fn unread(&self, range: &KeyRange) -> Vec<KeyRange> {
+        let unread = |piece| if let Piece::Unread(part) = piece { Some(part) } else { None };
+        self.pieces(range).into_iter().filter_map(unread).collect()
+    }
+
     /// The pieces of a range, in ascending order.
     pub(crate) fn pieces(&self, range: &KeyRange) -> Vec<Piece> {
         let (mut rest, mut pieces) = (range.clone(), Vec::new());
@@ -105,6 +111,10 @@ impl Keys {
         let count = keys[first..].partition_point(|kv| range.contains(&kv.key));
         let start = self.places.start + first;
         Self { all: Arc::clone(&self.all), places: start..start + count }
+    }
+
+    pub(crate) fn count(&self) -> usize {
+        self.places.len()
     }
 
     pub(crate) fn candidates(self) -> impl Iterator<Item = Candidate> {

@@ -10,8 +10,8 @@ use std::sync::{Arc, Weak};
 use arc_swap::ArcSwap;
 use bytes::Bytes;
 use model::{
-    Alarm, Change, Event, Identity, KeyRange, KeyValue, LeaseId, Level, LogId, MemberId, RangeRequest, RangeResponse,
-    Rejection, Revision, Rights, Succession, TxnRequest, TxnResponse,
+    Alarm, Change, Command, Event, Identity, KeyRange, KeyValue, LeaseId, Level, LogId, MemberId, RangeRequest,
+    RangeResponse, Rejection, Revision, Rights, Succession, TxnRequest, TxnResponse,
 };
 use recipes::InUse;
 
@@ -20,7 +20,7 @@ use crate::apply::write_batch::WriteBatch;
 use crate::facts::auth::Auth;
 use crate::facts::lease::LeaseInfo;
 use crate::facts::tenants::Tenant;
-use crate::facts::{Facts, alarm, cluster_note, downgrade};
+use crate::facts::{Facts, alarm, cluster_note, downgrade, permission};
 use crate::layers::{ReadView, Shared};
 use crate::read::abandon::CallerView;
 use crate::read::hash::{self, HashKv};
@@ -285,6 +285,15 @@ impl Reader {
     /// `look` has to be short.
     pub fn look_at_lease_keys<T>(&self, id: LeaseId, look: impl FnOnce(&BTreeSet<Bytes>) -> T) -> Option<T> {
         self.shared.load().leases.read().look_at_keys(id, look)
+    }
+
+    /// Checks the rights to a command, as the machine does before it executes the command. Recipes always pass.
+    ///
+    /// # Errors
+    ///
+    /// The refusal that the machine would give in this state.
+    pub fn permit(&self, identity: &Identity, command: &Command) -> Result<(), Rejection> {
+        permission::permit(&self.auth(), &self.shared.load().leases, identity, command)
     }
 
     /// Checks that a client may renew a lease: its owner if it has the rights to the keys that it has attached, and every

@@ -174,7 +174,13 @@ fn the_identity_is_checked_first() {
     let current = user(&rig, "writer");
     assert_eq!(rig.reply_to(Identity::default(), put("b", "1")).result, Err(Rejection::UserNameEmpty));
     let old = Identity { auth_revision: current.auth_revision - 1, ..current };
-    assert_eq!(rig.reply_to(old.clone(), put("b", "1")).result, Err(Rejection::AuthOldRevision));
+    assert_eq!(rig.reply_to(old.clone(), put("b", "1")).result.err(), None, "the present rights count");
+    let login = AuthCommand::GrantToken {
+        user: old.user.clone(),
+        token: TokenDigest([7; 32]),
+        auth_revision: old.auth_revision,
+    };
+    assert!(rig.reply_to(Identity::cluster(), auth(login)).result.is_ok(), "the password is still the same");
     assert_eq!(rig.reply_to(old, auth(add_user("x"))).result, Err(Rejection::PermissionDenied));
     denied(&mut rig, "gone", put("b", "1"));
     let root = user(&rig, ROOT);

@@ -26,8 +26,6 @@ enum Step {
     Put(&'static str, PutRequest),
     Delete(&'static str, DeleteRequest),
     Txn(&'static str, TxnRequest),
-    /// A request of a user who authenticated before the last change.
-    Old(&'static str),
     Restart,
 }
 
@@ -209,7 +207,6 @@ fn step() -> impl Strategy<Value = Step> {
         2 => (one_of(USERS), put()).prop_map(|(user, put)| Step::Put(user, put)),
         2 => (one_of(USERS), delete()).prop_map(|(user, delete)| Step::Delete(user, delete)),
         2 => (one_of(USERS), txn()).prop_map(|(user, txn)| Step::Txn(user, txn)),
-        1 => one_of(USERS).prop_map(Step::Old),
         1 => Just(Step::Restart),
     ]
 }
@@ -232,26 +229,18 @@ proptest! {
         let (mut rig, mut reference) = (Rig::in_memory(), Reference::default());
         for step in beginning().into_iter().chain(program) {
             let revision = rig.reader().auth().revision();
-            let identity = |user: &str, auth_revision| Identity::of_user(user.to_owned(), auth_revision);
             let (user, command, expected) = match &step {
                 Step::Change(user, command) => (user, Command::Auth(command.clone()), reference.change(user, command)),
                 Step::Put(user, put) => (user, Command::Put(put.clone()), reference.put(user, put)),
                 Step::Delete(user, delete) => (user, Command::Delete(delete.clone()), reference.delete(user, delete)),
                 Step::Txn(user, txn) => (user, Command::Txn(txn.clone()), reference.txn(user, txn)),
-                Step::Old(user) => {
-                    let put = Command::Put(PutRequest { key: "a".into(), ..PutRequest::default() });
-                    let result = rig.reply_to(identity(user, revision.saturating_sub(1)), put).result;
-                    let refusal = if revision == 1 { Rejection::UserNameEmpty } else { Rejection::AuthOldRevision };
-                    prop_assert_eq!(result.err(), reference.enabled.then_some(refusal));
-                    continue;
-                }
                 Step::Restart => {
                     rig.flush();
                     rig.crash();
                     continue;
                 }
             };
-            let result = rig.reply_to(identity(user, revision), command).result;
+            let result = rig.reply_to(Identity::of_user((*user).to_owned(), revision), command).result;
             // A transaction that writes a key twice is refused after the check of permissions.
             let result = result.map(drop).or_else(|rejection| match rejection {
                 Rejection::DuplicateKey => Ok(()),

@@ -212,7 +212,7 @@ fn a_forged_answer_gives_no_access_to_the_session_of_another_tenant() {
     let forged: Vec<u8> = answer.value.iter().map(|byte| if *byte == 0x55 { 7 } else { *byte }).collect();
     assert_ne!(forged, answer.value);
     ok(&mut rig, &forger, Command::Put(PutRequest { key: answer.key, value: forged.into(), ..PutRequest::default() }));
-    denied(&mut rig, &forger, claim(0x56));
+    ok(&mut rig, &forger, claim(0x56));
     assert!(rig.keys_of(LeaseId::new(7)).is_empty());
 }
 
@@ -321,7 +321,7 @@ fn a_notice_or_a_leadership_is_exempt_only_with_the_right_to_its_cause() {
         let wide = subject("a", &[Right::Write], "/");
         let [revoked, narrow] = ["/own/", cause].map(|prefix| subject("a", &[Right::Write], prefix));
         ok(&mut rig, &wide, grant(1));
-        ok(&mut rig, &wide, put_leased(given, 1));
+        ok(&mut rig, &Identity::cluster(), put_leased(given, 1));
         denied(&mut rig, &revoked, revoke(1));
         denied(&mut rig, &narrow, revoke(1));
         ok(&mut rig, &wide, put_leased(cause, 1));
@@ -435,7 +435,8 @@ fn the_owner_of_an_expired_session_frees_its_delayed_lock() {
 fn one_delete_of_a_user_ends_leases_with_a_limited_number_of_keys() {
     let mut rig = secured();
     let user = subject("u", &[Right::Read, Right::Write], "/pay/");
-    for session in 1..=51 {
+    // Each session has 2 keys, and counts as 4 more.
+    for session in 1..=17 {
         ok(&mut rig, &user, acquire(new_session(session)));
     }
     let all = || delete(LOCK, "/pay/locks/orders0");
@@ -628,4 +629,81 @@ fn a_repeated_claim_that_writes_nothing_needs_the_right_to_take_part() {
         ok(&mut rig, &member("a"), command.clone());
         denied(&mut rig, &reader, command);
     }
+}
+
+/// A subject that may write `/own/`, and has narrow rights in `/pay/`.
+fn guest() -> Identity {
+    let (take_part, write) =
+        (RightSet::of(&[Right::Read, Right::TakePart]), RightSet::of(&[Right::Read, Right::Write]));
+    let parts = vec![(take_part, bytes("/pay/")), (write, bytes("/pay/_sessions/")), (write, bytes("/own/"))];
+    Identity::of_subject("https://issuer#guest".to_owned(), Arc::new(Grant::new(parts).unwrap()))
+}
+
+#[test]
+fn only_a_writer_of_its_whole_namespace_makes_a_session_span_namespaces() {
+    let (mut rig, guest) = (secured(), guest());
+    let puts = |keys: &[&str], lease| {
+        let put = |key: &&str| Op::Put(PutRequest { lease: LeaseId::new(lease), ..put_request(key, "") });
+        Command::Txn(txn(keys.iter().map(put).collect()))
+    };
+    ok(&mut rig, &guest, acquire(new_session(1)));
+    let opened = lock("/own/locks/a/", new_session(2), Enqueue::TryOnly);
+    for command in [put_leased("/own/a", 1), puts(&["/own/a"], 1), recipe(&opened.into())] {
+        denied(&mut rig, &guest, command);
+    }
+    for command in claim_and_campaign("/own/line/", 1) {
+        denied(&mut rig, &guest, command);
+    }
+    // The record can also come with the other key, or after it.
+    ok(&mut rig, &guest, grant(3));
+    denied(&mut rig, &guest, puts(&["/own/a", "/pay/_sessions/3"], 3));
+    ok(&mut rig, &guest, put_leased("/own/a", 3));
+    denied(&mut rig, &guest, put_leased("/pay/_sessions/3", 3));
+    // A plain lease can span namespaces, and so can a session in the guest's own namespace.
+    ok(&mut rig, &guest, acquire(Session::Existing(LeaseId::new(3))));
+    ok(&mut rig, &guest, put_leased("/own/_sessions/3", 3));
+    ok(&mut rig, &subject("owner", &[Right::Write], "/pay/"), delete("/pay/", "/pay0"));
+    assert_eq!(rig.keys_of(LeaseId::new(3)), ["/own/_sessions/3", "/own/a"]);
+}
+
+#[test]
+fn the_owner_of_a_namespace_deletes_a_claim_that_looks_like_the_record_of_a_session() {
+    let (mut rig, guest) = (secured(), guest());
+    ok(&mut rig, &guest, grant(1));
+    ok(&mut rig, &guest, put_leased("/own/a", 1));
+    let [claim, _] = claim_and_campaign("/pay/locks/_sessions/", 1);
+    ok(&mut rig, &guest, claim);
+    ok(&mut rig, &subject("owner", &[Right::Write], "/pay/"), delete("/pay/", "/pay0"));
+    assert_eq!(rig.keys_of(LeaseId::new(1)), ["/own/a"]);
+}
+
+#[test]
+fn a_writer_of_the_namespace_forges_no_notice() {
+    let (mut rig, writer) = (secured(), subject("w", &[Right::Read, Right::Write], "/pay/"));
+    ok(&mut rig, &member("a"), acquire(new_session(1)));
+    denied(&mut rig, &writer, put_leased("/pay/_notices/1", 1));
+    let [_, campaign] = claim_and_campaign("/pay/_notices/", 1);
+    denied(&mut rig, &writer, campaign);
+    ok(&mut rig, &Identity::cluster(), put_leased("/pay/_notices/1", 1));
+    let rewrite = PutRequest { ignore_lease: true, ..put_request("/pay/_notices/1", "forged") };
+    denied(&mut rig, &writer, Command::Put(rewrite));
+}
+
+#[test]
+fn a_subject_has_a_limited_number_of_leases_with_all_its_tokens() {
+    let mut rig = secured();
+    let root = Identity::of_user("root".to_owned(), rig.reader().auth().revision());
+    for lease in 1..=200 {
+        ok(&mut rig, &subject("a", &[Right::Write], &format!("/{lease}/")), grant(lease));
+        ok(&mut rig, &root, grant(1000 + lease));
+    }
+    rig.flush();
+    rig.restart();
+    for command in [grant(201), acquire(new_session(201))] {
+        assert_eq!(rig.reply_to(member("a"), command).result, Err(Rejection::TooManyLeases));
+    }
+    ok(&mut rig, &member("b"), grant(202));
+    ok(&mut rig, &root, grant(203));
+    ok(&mut rig, &root, revoke(1));
+    ok(&mut rig, &member("a"), acquire(new_session(201)));
 }

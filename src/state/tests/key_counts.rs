@@ -3,8 +3,9 @@
 use model::{KeyRange, RangeRequest};
 
 use super::rig::{Rig, delete, put, read};
+use crate::apply::write_batch::WriteBatch;
 use crate::layers::ReadView;
-use crate::read::count::CountedBlocks;
+use crate::read::range::Keys;
 
 fn blocks(rig: &Rig) -> Vec<i64> {
     rig.machine.as_ref().unwrap().shared().key_counts.read().sizes()
@@ -57,18 +58,22 @@ fn a_bounded_read_does_not_count_all_that_there_was() {
 }
 
 #[test]
-fn a_command_reads_each_block_once_for_all_its_counts() {
+fn a_count_reads_only_its_range_and_scans_do_not_read_that_again() {
     for mut rig in Rig::both() {
         for n in 10..30 {
             rig.put(&format!("k{n}"), "v");
         }
         let revision = rig.reader().revision();
         let view = ReadView::at(&rig.machine.as_ref().unwrap().shared(), revision);
-        let mut counted = CountedBlocks::default();
+        let mut batch = WriteBatch::new(&view, &view.shared.leases);
+        batch.record_scans();
+        let is_read = |key: &'static str| batch.unread(&KeyRange::prefix(key.into())).is_empty();
+        assert_eq!(batch.count(&KeyRange::prefix("k15".into()), usize::MAX).unwrap(), Some(1));
+        assert_eq!(["k14", "k15", "k16"].map(is_read), [false, true, false]);
         for (first, last) in (10..30).flat_map(|first| (first..=30).map(move |last| (first, last))) {
             let range = KeyRange::from_wire(format!("k{first}").into(), format!("k{last}").into());
-            assert_eq!(counted.count(&view, &range).unwrap(), last - first, "{range:?}");
+            assert_eq!(batch.count(&range, usize::MAX).unwrap(), Some(last - first), "{range:?}");
         }
-        assert!(counted.len() <= blocks(&rig).len(), "{} blocks read", counted.len());
+        assert!(is_read("k14") && is_read("k16"));
     }
 }

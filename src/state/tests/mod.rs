@@ -5,6 +5,7 @@ mod auth_programs;
 mod chunks;
 mod crashes;
 mod facts;
+mod foreign_leases;
 mod forged_records;
 mod full_disk;
 mod garbage;

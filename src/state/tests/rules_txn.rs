@@ -346,6 +346,16 @@ fn a_transaction_reads_the_store_once_and_not_again_and_again() {
     rig.ok(Command::Txn(txn((0..100).map(|_| counted()).collect())));
 }
 
+#[test]
+fn a_sort_by_value_costs_more_than_other_sorts() {
+    let mut rig = Rig::in_memory();
+    rig.apply((0..300).map(|n| Command::Put(put_request(&format!("k{n}"), &"v".repeat(1000)))));
+    let sorted = |target| Op::Range(RangeRequest { order: SortOrder::Descend, target, ..read("k", "l") });
+    let twice = |target| Command::Txn(txn(vec![sorted(target), sorted(target)]));
+    rig.ok(twice(model::SortTarget::Mod));
+    assert_eq!(rig.refused(twice(model::SortTarget::Value)), Rejection::RequestTooLarge);
+}
+
 /// Conditions on single keys, and the previous versions of written ones, can be as large as ranges.
 #[test]
 fn a_transaction_reads_single_large_values_only_so_often() {

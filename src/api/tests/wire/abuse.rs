@@ -11,7 +11,7 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tonic::Code;
 
-use crate::auth::secured_with;
+use crate::auth::{log_in, secured_with, with};
 use crate::support::{Member, PATIENCE, assert_refused, put};
 use crate::watch::Stream;
 
@@ -160,23 +160,42 @@ async fn who_takes_no_answer_holds_nobody_up() {
     assert!(begun.elapsed() < PATIENCE, "stopping is bounded");
 }
 
-/// An orchestrator that shares the address would end a healthy member.
-#[tokio::test]
-async fn health_is_told_to_an_address_that_has_too_many_unfinished_requests() {
-    let member = secured_with(Options { max_concurrent_streams: 20_000, ..Options::default() }).await;
-    let mut stream = open(&member, &[]).await;
-    let head = [&[0x83, 0x86][..], &literal(":path", "/v3/kv/range")].concat();
+/// Opens a connection whose requests never get their bodies. Returns when the member refuses further ones.
+async fn unfinished_requests(member: &Member, token: &str) -> TcpStream {
+    let mut stream = open(member, &[]).await;
+    let head = [&[0x83, 0x86][..], &literal(":path", "/v3/kv/range"), &literal("authorization", token)].concat();
     let unfinished: Vec<u8> =
         (0..17_000).flat_map(|number| frame(HEADERS, END_HEADERS, 2 * number + 1, &head)).collect();
     stream.write_all(&unfinished).await.expect("heads without bodies");
-    timeout(PATIENCE, async { while !member.http("GET /version HTTP/1.1").await.starts_with("HTTP/1.1 429 ") {} })
-        .await
-        .expect("a bound");
-    for path in ["/health", "/livez", "/readyz"] {
-        let answer = member.http(&format!("GET {path} HTTP/1.1")).await;
-        assert!(answer.starts_with("HTTP/1.1 200 "), "{path}: {answer}");
+    let first_answer = async {
+        let mut head = [0; 9];
+        while head[3] != HEADERS {
+            stream.read_exact(&mut head).await.expect("a frame");
+            let mut payload = vec![0; usize::from(u16::from_be_bytes([head[1], head[2]]))];
+            stream.read_exact(&mut payload).await.expect("its payload");
+        }
+    };
+    timeout(PATIENCE, first_answer).await.expect("a bound");
+    stream
+}
+
+/// All clients of this test have the same address. An orchestrator among them would end a healthy member.
+#[tokio::test]
+async fn unfinished_requests_block_no_other_user_no_login_and_no_probe() {
+    let member = secured_with(Options { max_concurrent_streams: 20_000, ..Options::default() }).await;
+    for token in ["bogus".to_owned(), log_in(&member, "writer").await] {
+        let _flood = unfinished_requests(&member, &token).await;
+        // It is too large for a pass.
+        let large = || RangeRequest { key: vec![b'b'; 20_000].into(), ..Default::default() };
+        let refused = member.kv().await.range(with(Some(&token), large())).await;
+        assert_refused(refused, Code::ResourceExhausted, "etcdserver: too many requests");
+        let reader = log_in(&member, "reader").await;
+        member.kv().await.range(with(Some(&reader), large())).await.expect("the pool of another user");
+        for path in ["/health", "/livez", "/readyz"] {
+            let answer = member.http(&format!("GET {path} HTTP/1.1")).await;
+            assert!(answer.starts_with("HTTP/1.1 200 "), "{path}: {answer}");
+        }
     }
-    drop(stream);
     member.stop().await;
 }
 

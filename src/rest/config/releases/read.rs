@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use model::{Identity, KeyRange, RangeRequest, Revision};
 use recipes::config::{Content, Item, about_key, release_key};
 
@@ -13,7 +12,6 @@ use crate::config::releases::metadata::ReleaseMetadata;
 use crate::config::set::ConfigSet;
 use crate::config::shared::Shared;
 use crate::problem::{Kind, Problem};
-use crate::rendering::render;
 use crate::state::Rest;
 
 /// Memory of a parsed release, and of each of its items, beside their texts.
@@ -26,12 +24,19 @@ pub(crate) async fn find_release(
     set: &ConfigSet,
     version: u64,
 ) -> Result<Option<Arc<Content>>, Problem> {
-    let found = read_release(rest, caller, release_key(&set.prefix(), version)).await?;
+    let found = read_release(rest, caller, set, version).await?;
     Ok(found.map(|(_, release)| release))
 }
 
-/// The release in a key, with the revision that made it.
-async fn read_release(rest: &Rest, caller: &Identity, key: Bytes) -> Result<Option<(Revision, Arc<Content>)>, Problem> {
+/// The release of a set with this number, and the revision that made it.
+async fn read_release(
+    rest: &Rest,
+    caller: &Identity,
+    set: &ConfigSet,
+    version: u64,
+) -> Result<Option<(Revision, Arc<Content>)>, Problem> {
+    let key = release_key(&set.prefix(), version);
+    let _turn = rest.rendering.turn_to_read(caller).await;
     // Reads the key without its value first, to see whether the cached release is still in the store.
     let single = || RangeRequest::new(KeyRange::Single(key.clone()));
     if let Some((made_at, release)) = rest.releases.get(&key) {
@@ -43,14 +48,17 @@ async fn read_release(rest: &Rest, caller: &Identity, key: Bytes) -> Result<Opti
     }
     let read = rest.handle.range(caller, single()).await.map_err(Problem::of_read)?;
     let Some(kv) = read.kvs.first() else { return Ok(None) };
-    // After a change, many streams read the same release at once. Only the first one parses it.
-    if let Some(cached) = rest.releases.get(&key).filter(|(made_at, _)| *made_at == kv.mod_revision) {
-        return Ok(Some(cached));
-    }
-    // Ignores values that another program wrote to this key.
-    let Some(release) = render(kv.value.len(), || Content::read(&kv.value)).map(Arc::new) else { return Ok(None) };
-    rest.releases.keep(key, kv.mod_revision, memory_of(&release), Arc::clone(&release));
-    Ok(Some((kv.mod_revision, release)))
+    let parse = || {
+        // After a change, many streams read the same release at once. Only the first one parses it.
+        if let Some(cached) = rest.releases.get(&key).filter(|(made_at, _)| *made_at == kv.mod_revision) {
+            return Some(cached);
+        }
+        // Ignores values that another program wrote to this key.
+        let release = Arc::new(Content::read(&kv.value)?);
+        rest.releases.keep(key.clone(), kv.mod_revision, memory_of(&release), Arc::clone(&release));
+        Some((kv.mod_revision, release))
+    };
+    Ok(rest.rendering.run(&set.namespace, kv.value.len(), parse).await)
 }
 
 /// Estimates the memory of a parsed release in bytes.
@@ -116,13 +124,13 @@ struct HeldRelease {
 }
 
 impl HeldRelease {
-    async fn read(rest: &Rest, caller: &Identity, key: Bytes) -> Result<Option<Self>, Problem> {
-        let Some((made_at, release)) = read_release(rest, caller, key.clone()).await? else { return Ok(None) };
+    async fn read(rest: &Rest, caller: &Identity, set: &ConfigSet, version: u64) -> Result<Option<Self>, Problem> {
+        let Some((made_at, release)) = read_release(rest, caller, set, version).await? else { return Ok(None) };
         let counted = async move {
             let memory = rest.handle.reserve_followed(&caller.user, memory_of(&release)).map_err(Problem::of_read)?;
             Ok((release, memory))
         };
-        let content = rest.releases.held.get_or_make((key, made_at), counted).await?;
+        let content = rest.releases.held.get_or_make((release_key(&set.prefix(), version), made_at), counted).await?;
         Ok(Some(Self { made_at, content }))
     }
 }
@@ -138,7 +146,7 @@ impl Effective {
         let mut releases = Vec::with_capacity(versions.len());
         for (set, version) in selection.layers.iter().zip(&versions) {
             releases.push(match version {
-                Some(version) => HeldRelease::read(rest, caller, release_key(&set.prefix(), *version)).await?,
+                Some(version) => HeldRelease::read(rest, caller, set, *version).await?,
                 None => None,
             });
         }

@@ -125,6 +125,31 @@ async fn a_long_list_comes_in_parts_and_changes_are_gathered() {
 }
 
 #[tokio::test]
+async fn many_unsent_names_count_for_the_user() {
+    let member = Member::start().await;
+    let handle = member.handle();
+    let mut events = follow(member.client, "kind=locks").await;
+    events.expect("snapshot").await;
+    let _all = handle.reserve_followed("", 1 << 30).expect("the first reservation");
+    let take = async |count: usize| {
+        let key = |number| format!("/default/locks/{number:01000}/7").into();
+        let success = (0..count).map(|number| Op::Put(PutRequest { key: key(number), ..PutRequest::default() }));
+        let txn = TxnRequest { success: success.collect(), ..TxnRequest::default() };
+        handle.txn(Identity::default(), txn).await.expect("a transaction");
+    };
+    take(1).await;
+    change(&mut events).await;
+    take(20).await;
+    let mut last = events.next().await;
+    while last.name == "progress" {
+        last = events.next().await;
+    }
+    assert_eq!((last.name.as_str(), &last.data["status"]), ("problem", &json!(429)));
+    assert!(events.is_over().await);
+    member.stop().await;
+}
+
+#[tokio::test]
 async fn a_cursor_that_is_of_no_use_begins_the_list_again() {
     let member = Member::start().await;
     let client = member.client;

@@ -27,6 +27,25 @@ async fn until_gone(client: Client, session: &str) {
 }
 
 #[tokio::test]
+async fn many_known_claims_count_for_the_user() {
+    let member = Member::start().await;
+    let (client, session) = (member.client, member.client.session().await);
+    let all = member.handle().reserve_followed("", 1 << 30).expect("the first reservation");
+    let mut events = follow(client, &session).await;
+    events.expect("session").await;
+    // The last claim exceeds the memory that needs no reservation.
+    for lock in 0..16 {
+        client.put(&format!("/v1/locks/{lock}/claims/{session}"), "").await.expect(201);
+        events.expect("granted").await;
+    }
+    assert!(events.is_over().await);
+    assert_eq!(client.get(&format!("/v1/sessions/{session}/events")).await.status, 429);
+    drop(all);
+    follow(client, &session).await.expect("session").await;
+    member.stop().await;
+}
+
+#[tokio::test]
 async fn a_session_stream_has_all_its_claims() {
     let member = Member::start().await;
     let client = member.client;

@@ -270,6 +270,33 @@ async fn only_clients_with_a_right_to_a_lease_read_its_ttl() {
 }
 
 #[tokio::test]
+async fn no_answer_shows_the_ttl_of_a_session_that_the_caller_only_names() {
+    let member = secured(None).await;
+    let permission = Permission { access: Access::Read, range: KeyRange::prefix("/-/_sessions/".into()) };
+    let grant = AuthCommand::RoleGrantPermission { role: "alice".to_owned(), permission };
+    member.handle().auth().change(Identity::cluster(), grant).await.expect("a permission");
+    let (svc, alice) = (User::of(&member, "svc").await, User::of(&member, "alice").await);
+    svc.call(Method::PUT, "/v1/sessions/1f", r#"{"ttl":"10m"}"#).await.expect(201);
+    for (key, path) in
+        [("/alice/locks/x/1f", "locks/x/claims/1f"), ("/alice/elections/x/1f", "elections/x/candidates/1f")]
+    {
+        let put = PutRequest { key: key.into(), ..PutRequest::default() };
+        member.handle().put(identity_of(&member, "alice"), put).await.expect("her own key");
+        let claim = alice.call(Method::GET, &format!("/v1/ns/alice/{path}"), "").await.expect(200);
+        assert!(claim["ttl"].is_null(), "{claim}");
+    }
+    let party = "/v1/ns/alice/double-barriers/d/parties";
+    alice.call(Method::PUT, "/v1/ns/alice/sessions/2f", r#"{"ttl":"10m"}"#).await.expect(201);
+    let own = alice.call(Method::PUT, &format!("{party}/2f"), r#"{"parties":1}"#).await.expect(200);
+    assert_eq!(own["ttl"], "600s");
+    let left = alice.call(Method::DELETE, &format!("{party}/1f"), "").await.expect(202);
+    assert!(left["ttl"].is_null(), "{left}");
+    let listed = alice.call(Method::GET, "/v1/ns/-/sessions?ids=1f,2f", "").await.expect(200);
+    assert!(listed["items"][0]["id"] == "2f" && listed["items"][1].is_null(), "{listed}");
+    member.stop().await;
+}
+
+#[tokio::test]
 async fn a_token_gets_only_the_notices_of_sessions_that_it_may_use() {
     let issuer = Issuer::of("default");
     let member = secured(issuer.believed()).await;
@@ -357,9 +384,9 @@ async fn a_write_outlives_a_change_of_roles_unless_it_takes_the_login() {
     for (change, refusal) in [
         (AuthCommand::RoleAdd { name: "other".to_owned() }, None),
         (AuthCommand::UserRevokeRole { user: name(), role: name() }, Some(Rejection::PermissionDenied)),
-        (AuthCommand::UserDelete { name: name() }, Some(Rejection::AuthOldRevision)),
-        (AuthCommand::UserAdd { name: name(), password: None }, Some(Rejection::AuthOldRevision)),
-        (AuthCommand::UserGrantRole { user: name(), role: name() }, Some(Rejection::AuthOldRevision)),
+        (AuthCommand::UserDelete { name: name() }, Some(Rejection::PermissionDenied)),
+        (AuthCommand::UserAdd { name: name(), password: None }, Some(Rejection::InvalidAuthToken)),
+        (AuthCommand::UserGrantRole { user: name(), role: name() }, Some(Rejection::InvalidAuthToken)),
     ] {
         handle.auth().change(Identity::cluster(), change).await.expect("a change");
         assert_eq!(handle.put(svc.clone(), put.clone()).await.err(), refusal.map(node::Error::from));

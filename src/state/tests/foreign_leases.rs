@@ -1,0 +1,82 @@
+//! A tenant cannot change the leases of other clients through recipes, or take the right to renew them.
+
+use bytes::Bytes;
+use model::{Command, Identity, LeaseId, Rejection, Right};
+use recipes::{
+    Enqueue, Idempotent, IdempotentOutcome, OpenSession, Proclaim, Session, SessionRecord, ValueMetadata, contender_key,
+};
+
+use super::grants::{secured, subject};
+use super::rig::{Rig, bytes, grant, lock, put_leased};
+use crate::Outcome;
+
+const READ_WRITE: [Right; 2] = [Right::Read, Right::Write];
+
+fn run(rig: &mut Rig, who: &Identity, command: Command) -> Result<Outcome, Rejection> {
+    rig.reply_to(who.clone(), command).result
+}
+
+#[test]
+fn an_admin_attaches_no_key_to_a_lease_with_keys_of_another_tenant() {
+    let mut rig = secured();
+    let (owner, admin) = (subject("owner", &READ_WRITE, "/"), subject("admin", &READ_WRITE, "/a/"));
+    for command in [grant(1), put_leased("/b/locks/x/1", 1), put_leased("/a/elections/x/1", 1)] {
+        run(&mut rig, &owner, command).unwrap();
+    }
+    let term = rig.reader().revision();
+    let proclaim = |about| {
+        let proclaim = Proclaim { prefix: bytes("/a/elections/x/"), term, value: bytes("new"), about };
+        Command::Recipe(recipes::Command::Proclaim(proclaim).encode())
+    };
+    let about = || Some(ValueMetadata { prefix: bytes("/a/_meta/elections/x/"), value: bytes("text/plain") });
+    assert_eq!(run(&mut rig, &admin, proclaim(about())), Err(Rejection::PermissionDenied));
+    run(&mut rig, &admin, proclaim(None)).unwrap();
+    run(&mut rig, &owner, proclaim(about())).unwrap();
+}
+
+#[test]
+fn a_leadership_without_its_candidacy_does_not_lock_the_owner_out() {
+    let mut rig = secured();
+    let (owner, other) = (subject("owner", &READ_WRITE, "/b/"), subject("other", &READ_WRITE, "/b/"));
+    run(&mut rig, &owner, grant(1)).unwrap();
+    run(&mut rig, &Identity::cluster(), put_leased("/a/priority-elections/x/leader", 1)).unwrap();
+    let of_another_tenant = subject("owner", &READ_WRITE, "/c/");
+    assert_eq!(run(&mut rig, &of_another_tenant, put_leased("/c/k", 1)), Err(Rejection::PermissionDenied));
+    for key in ["/b/first", "/b/second"] {
+        run(&mut rig, &owner, put_leased(key, 1)).unwrap();
+    }
+    assert_eq!(run(&mut rig, &other, put_leased("/b/third", 1)), Err(Rejection::PermissionDenied));
+}
+
+fn session(namespace: &str, lease: i64) -> OpenSession {
+    let lease = LeaseId::new(lease);
+    let key = contender_key(format!("/{namespace}/_sessions/").as_bytes(), lease);
+    OpenSession { lease, ttl: 60, record: Some(SessionRecord { key, value: Bytes::new() }) }
+}
+
+/// Executes a command once for each `record`. With the same fingerprint, a record is as good as a forged one.
+fn once(rig: &mut Rig, who: &Identity, record: &str, command: recipes::Command) -> IdempotentOutcome {
+    let (record, lease, command) = (bytes(record), LeaseId::of_the_cluster(1), Some(Box::new(command)));
+    let once = recipes::Command::Idempotent(Idempotent { record, fingerprint: [0; 16], lease, ttl: 60, command });
+    match run(rig, who, Command::Recipe(once.encode())) {
+        Ok(Outcome::Recipe(recipes::Outcome::Idempotent(outcome))) => *outcome,
+        other => panic!("{other:?}"),
+    }
+}
+
+#[test]
+fn a_stored_answer_names_only_a_session_of_its_client_and_its_namespace() {
+    let mut rig = secured();
+    let (client, victim) = (subject("client", &READ_WRITE, "/"), subject("victim", &READ_WRITE, "/"));
+    let open = |namespace, lease| recipes::Command::OpenSession(session(namespace, lease));
+    for (lease, owner, namespace, is_used) in
+        [(1, &victim, "a", false), (2, &client, "b", false), (3, &client, "a", true)]
+    {
+        let record = format!("/a/_requests/client/{lease}");
+        once(&mut rig, owner, &record, open(namespace, lease));
+        assert_eq!(once(&mut rig, &client, &record, open("a", 9)) != IdempotentOutcome::Reused, is_used, "{lease}");
+        let claim = lock("/a/locks/x/", Session::New(session("a", 9)), Enqueue::Enqueue { waiting_max: None });
+        once(&mut rig, &client, &record, recipes::Command::Claim(claim));
+        assert_eq!(rig.reader().is_attached(LeaseId::new(lease), format!("/a/locks/x/{lease}").as_bytes()), is_used);
+    }
+}
