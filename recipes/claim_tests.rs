@@ -366,6 +366,8 @@ fn the_session_of_a_broken_claim_is_notified_and_keeps_its_other_claims() {
     let told = ledger.get(b"/ns/_notices/1").unwrap().unwrap();
     assert_eq!((told.lease, told.version), (lease(1), 2));
     assert_eq!(claimed(&mut ledger, &other).status, ClaimStatus::Granted);
+    let of_record = Notify { record: "/ns/_sessions/1".into(), token: None, ..tell.clone() };
+    assert_eq!(ledger.run(of_record), NotifyOutcome::NotHeld, "the record of a session is no claim");
     assert_eq!(ledger.run(tell), NotifyOutcome::NotHeld);
 }
 

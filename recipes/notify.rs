@@ -8,7 +8,7 @@ use model::{Revision, wire};
 
 use crate::give_up::token_of;
 use crate::invalid::{Invalid, check_key};
-use crate::{ClaimRecord, Ledger, Notice};
+use crate::{ClaimRecord, Ledger, Notice, is_session_record};
 
 /// Notifies the session of a claim.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -48,7 +48,9 @@ impl Notify {
 
     pub(crate) fn apply<L: Ledger>(&self, ledger: &mut L) -> Result<NotifyOutcome, L::Fault> {
         ledger.permit_to_take_part(&self.record)?;
-        let Some(kv) = ledger.get(&self.record)? else { return Ok(NotifyOutcome::NotHeld) };
+        // In the namespace `-`, the name of a lock can be the folder of the sessions.
+        let claim = ledger.get(&self.record)?.filter(|kv| !is_session_record(&kv.key, kv.lease));
+        let Some(kv) = claim else { return Ok(NotifyOutcome::NotHeld) };
         let current = token_of(&kv, &ClaimRecord::of(&kv), ledger)?;
         if self.token.is_some_and(|token| token != current) {
             return Ok(NotifyOutcome::Stale { current });

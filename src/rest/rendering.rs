@@ -54,12 +54,26 @@ impl Rendering {
         self.run_in_turn(|| format!("user {}", caller.user).into(), bytes, work).await
     }
 
-    /// Waits until a stream of a user may read for an event. Clients without a login need no turn, so that they do not wait for each other.
+    /// Waits until a stream of a user may read for an event.
     pub(crate) async fn turn_to_read(&self, caller: &Identity) -> Option<OwnedSemaphorePermit> {
+        self.reader_turn(caller, b"").await
+    }
+
+    /// Waits until a user may read a release. These turns are separate, because the read can wait for other clients of the namespace.
+    pub(crate) async fn turn_to_read_release(
+        &self,
+        caller: &Identity,
+        namespace: &Namespace,
+    ) -> Option<OwnedSemaphorePermit> {
+        self.reader_turn(caller, &namespace.keys()).await
+    }
+
+    /// Clients without a login need no turn, so that they do not wait for each other.
+    async fn reader_turn(&self, caller: &Identity, place: &[u8]) -> Option<OwnedSemaphorePermit> {
         if caller.user.is_empty() {
             return None;
         }
-        self.readers.of(&Bytes::copy_from_slice(caller.user.as_bytes())).acquire_owned().await.ok()
+        self.readers.of(&[place, b" ", caller.user.as_bytes()].concat().into()).acquire_owned().await.ok()
     }
 
     async fn run_in_turn<T>(&self, owner: impl FnOnce() -> Bytes, bytes: usize, work: impl FnOnce() -> T) -> T {
@@ -111,5 +125,7 @@ mod tests {
         let turns: Vec<_> = (0..READERS_MAX).flat_map(|_| [turn("busy"), turn("")]).collect();
         assert!(turns.iter().all(Option::is_some) && turn("busy").is_none());
         assert!(turn("other").is_some() && turn("").is_some());
+        let busy = Identity { user: "busy".to_owned(), ..Identity::default() };
+        assert!(rendering.turn_to_read_release(&busy, &Namespace::default()).now_or_never().is_some());
     }
 }

@@ -3,7 +3,7 @@
 //! Each address has a few places in the queues, and its other logins wait for these: many clients can share an address.
 //! A probable guess waits behind other logins. That is a login of a user who has failed several times recently, or from
 //! an address that has failed, unless the user has logged in from that address before. So guesses from many addresses
-//! delay only each other. Each address has only one guess in the queue, so the addresses take turns.
+//! delay only each other. An address that has failed has only one guess in the queue, so such addresses take turns.
 
 use std::collections::{HashMap, HashSet};
 use std::hash::{BuildHasher, RandomState};
@@ -54,6 +54,8 @@ struct State {
     users: Failures,
     /// Failures and logins in progress, by address.
     addresses: Failures,
+    /// Failures alone, by address.
+    failed: Failures,
     /// Pairs of user and address that have logged in, as hashes.
     good: HashSet<u64>,
     hasher: RandomState,
@@ -91,13 +93,13 @@ impl Default for Logins {
 }
 
 impl Logins {
-    /// Begins a login of `user`. Waits until its address has a free place. A probable guess also waits for the earlier
-    /// guesses of its address.
+    /// Begins a login of `user`. Waits until its address has a free place. If its address has failed, a probable guess
+    /// also waits for the earlier guesses of that address.
     pub(crate) async fn begin(&self, LoginFrom(address): LoginFrom, user: &str) -> Login {
         let key = network(address).to_string().into();
         let place = self.0.places.of(&key).acquire_owned().await.expect("the semaphore is never closed");
         let mut login = self.count(address, user, place);
-        if login.priority == LoginPriority::Low {
+        if login.priority == LoginPriority::Low && self.0.state.lock().failed.count(login.address) > 0 {
             login.turn = Some(self.0.turns.of(&key).acquire_owned().await.expect("the semaphore is never closed"));
         }
         login
@@ -134,6 +136,7 @@ impl Drop for Login {
         let state = &mut *self.all.0.state.lock();
         if !self.has_succeeded {
             state.good.remove(&self.both);
+            state.failed.add(self.address);
             return;
         }
         state.users.take_back(self.user);
@@ -229,6 +232,13 @@ mod tests {
         assert_eq!(begin("10.0.0.2").expect("the turn of another address").priority(), LoginPriority::Low);
         drop(guess);
         assert!(begin("10.0.0.1").is_some());
+    }
+
+    #[tokio::test]
+    async fn first_logins_of_an_address_without_failures_run_together() {
+        let logins = Logins::default();
+        let begin = |user: usize| logins.begin(from("10.0.0.1"), &user.to_string()).now_or_never();
+        assert_eq!((0..).map_while(begin).collect::<Vec<_>>().len(), LOGINS_MAX);
     }
 
     #[test]

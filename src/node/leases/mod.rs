@@ -199,7 +199,8 @@ impl Leases<'_> {
         self.ask_authority(here, there).await
     }
 
-    /// Remaining life of a lease, and the keys attached to it if `with_keys`; `None` when there is no such lease.
+    /// Remaining life of a lease, and the keys attached to it if `with_keys`; `None` when there is no such lease, or when it is
+    /// another client's lease without keys.
     ///
     /// # Errors
     ///
@@ -215,6 +216,11 @@ impl Leases<'_> {
         // The leader may be ahead of this member, whose state has the keys.
         self.handle.confirm_reads().await?;
         let reader = &self.handle.context().reader;
+        // Clients of etcd read a key and then the TTL of its lease. If the key is gone by then, they expect an ended lease, not a refusal.
+        let is_empty = reader.look_at_lease_keys(id, BTreeSet::is_empty).unwrap_or_default();
+        if is_empty && self.permit_ttl(identity, id) == Err(Rejection::PermissionDenied) {
+            return Ok(None);
+        }
         if !with_keys {
             self.permit_ttl(identity, id)?;
             return Ok(reader.has_lease(id).then(|| (life, Vec::new())));
@@ -229,12 +235,11 @@ impl Leases<'_> {
     ///
     /// # Errors
     ///
-    /// [`Rejection::PermissionDenied`] if the lease has an owner and keys, and the client may neither renew it nor read one of its keys.
+    /// [`Rejection::PermissionDenied`] if the lease has an owner, and the client may neither renew it nor read one of its keys.
     pub fn permit_ttl(self, identity: &Identity, id: LeaseId) -> Result<(), Rejection> {
         let auth = self.handle.auth().current();
         let rights = auth.present_rights(identity)?;
-        // Clients of etcd read a key and then the TTL of its lease. The key may be gone by then.
-        let is_hidden = |keys: &BTreeSet<Bytes>| !keys.is_empty() && rights.may_with_any(Right::Read, keys).is_err();
+        let is_hidden = |keys: &BTreeSet<Bytes>| keys.is_empty() || rights.may_with_any(Right::Read, keys).is_err();
         let needs_renewal = !rights.is_all()
             && self.handle.context().reader.look_at_lease_keys(id, is_hidden).unwrap_or_default()
             && self.info(id).is_some_and(|lease| !lease.owner.is_empty());

@@ -36,7 +36,7 @@ async fn read_release(
     version: u64,
 ) -> Result<Option<(Revision, Arc<Content>)>, Problem> {
     let key = release_key(&set.prefix(), version);
-    let _turn = rest.rendering.turn_to_read(caller).await;
+    let _turn = rest.rendering.turn_to_read_release(caller, &set.namespace).await;
     // Reads the key without its value first, to see whether the cached release is still in the store.
     let single = || RangeRequest::new(KeyRange::Single(key.clone()));
     if let Some((made_at, release)) = rest.releases.get(&key) {

@@ -257,7 +257,10 @@ async fn only_clients_with_a_right_to_a_lease_read_its_ttl() {
     let (handle, svc) = (member.handle(), identity_of(&member, "svc"));
     let lease = handle.leases().grant(svc.clone(), LeaseId::NONE, 600).await.expect("a lease").1;
     let alice = identity_of(&member, "alice");
-    assert!(handle.leases().time_to_live(&alice, lease, false).await.is_ok(), "it has no keys");
+    for (client, with_keys) in [(&svc, false), (&svc, true), (&alice, false), (&alice, true)] {
+        let life = handle.leases().time_to_live(client, lease, with_keys).await.expect("an answer");
+        assert_eq!(life.is_some(), client.user == "svc", "only its owner sees a lease without keys");
+    }
     assert_eq!([&svc, &alice].map(|client| handle.auth().leases_for(client)), [Ok(vec![lease]), Ok(vec![])]);
     let put = model::PutRequest { key: "/default/a".into(), lease, ..Default::default() };
     handle.put(svc, put).await.expect("its own key");
