@@ -70,7 +70,7 @@ pub(crate) fn admit(reader: &Reader, command: &Command, is_root: impl Fn() -> bo
         return Err(Error::LimitReached("keys of a lease"));
     }
     match command {
-        Command::LeaseRevoke { id } | Command::LeaseExpire { id, .. } => Ok(reader.size_on_lease(*id).weight()),
+        Command::LeaseRevoke { id } | Command::LeaseExpire { id, .. } => Ok(size_of_end(reader, *id)),
         _ => Ok(in_ranges.weight()),
     }
 }
@@ -78,6 +78,12 @@ pub(crate) fn admit(reader: &Reader, command: &Command, is_root: impl Fn() -> bo
 /// Whether a write has a range with several keys.
 pub(crate) fn has_ranges(command: &Command) -> bool {
     sum_of_ranges(command, &|range| i64::from(range.is_wide())) > 0
+}
+
+/// Size of the end of a lease. The end of a small lease is long too if it chooses among many candidates or claims.
+pub(crate) fn size_of_end(reader: &Reader, id: LeaseId) -> i64 {
+    let size = reader.size_on_lease(id).weight();
+    if size < LONG && reader.end_examines_long_lines(id) { LONG } else { size }
 }
 
 /// Whether a write scans garbage that the store is about to remove. It is long then, regardless of its size.

@@ -17,7 +17,7 @@ use tokio::time::Instant;
 use crate::error::Error;
 use crate::handle::Handle;
 use crate::long_requests::{pause_after, wait_for_flush};
-use crate::request_size::LONG;
+use crate::request_size::{LONG, size_of_end};
 use crate::sub_handles::Locks;
 
 /// Outcome of a command that may have made a claim, or a place at a barrier.
@@ -139,7 +139,7 @@ impl Handle {
         give_up: impl FnOnce() -> F,
     ) -> Option<F::Output> {
         let reader = &self.context().reader;
-        let weight = reader.size_on_lease(lease).weight();
+        let weight = size_of_end(reader, lease);
         let paced = || async move {
             let begun = Instant::now();
             let outcome = give_up().await;

@@ -31,7 +31,7 @@ use crate::leases::checkpoints::{Checkpoints, KeepAliveAnswer};
 use crate::leases::revocations::Revocations;
 use crate::leases::table::{LeaseTable, Renewal};
 use crate::long_requests::wait_for_flush;
-use crate::request_size::LONG;
+use crate::request_size::{LONG, size_of_end};
 use crate::tasks::Tasks;
 
 /// Maximum number of requests that wait for the keeper.
@@ -337,7 +337,7 @@ impl Keeper {
                 owner: String::from_utf8_lossy(&owner).into(),
             };
             let revoke = async move { proposer.propose_as_leader(term, expire).await.map(drop) };
-            let weight = self.context.reader.size_on_lease(id).weight();
+            let weight = size_of_end(&self.context.reader, id);
             if weight >= LONG {
                 self.revocations.add_long(&owner, id, revoke, wait_for_flush(self.context.reader.clone()));
             } else if weight > DataSize::SMALL_LEASE_WEIGHT_MAX {

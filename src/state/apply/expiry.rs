@@ -9,10 +9,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use model::{Identity, KeyValue, LeaseId, PutRequest, Rejection, Rights, namespace_of};
+use model::{Identity, KeyRange, KeyValue, LeaseId, PutRequest, Rejection, Rights, namespace_of};
 use recipes::{ClaimRecord, LockDelay, ResourceKind, contender_key, sync};
 
-use crate::apply::queues::{LINE_WEIGHT_MAX, Queues};
+use crate::apply::queues::{LINE_WEIGHT_MAX, Queues, scan_weight};
 use crate::apply::write_batch::WriteBatch;
 use crate::read::lookup;
 use crate::read::range::COST_MAX;
@@ -37,6 +37,13 @@ const ENDED_KEYS_MAX: i64 = if cfg!(test) { 100 } else { 24_000 };
 /// Number of keys that cost as much as the end of a lease.
 const ENDED_LEASE_KEYS: i64 = 4;
 
+/// [Weight](DataSize::weight) of a write from which it shares the limits with the leases that it ends, if its user is not root. A smaller
+/// write can end the largest lease.
+const LARGE_WRITE_WEIGHT: i64 = DataSize::USER_KIB_MAX / 10;
+
+/// [Weight](DataSize::weight) of the lines that the end of a lease examines, from which they make that end long.
+const LONG_LINES_WEIGHT: i64 = LINE_WEIGHT_MAX / 25;
+
 /// Maximum [weight](DataSize::weight) of all lines that the end of a session examines.
 const EXAMINED_WEIGHT_MAX: i64 = LINE_WEIGHT_MAX / 2;
 
@@ -55,9 +62,22 @@ const ELECTION_WEIGHT: i64 = CANDIDATES_WEIGHT_MAX / 2000;
 /// The sessions of the next leaders, by the keys of the leaderships.
 type Succession = BTreeMap<Bytes, LeaseId>;
 
+/// Whether the end of a lease with these keys examines long lines: the candidates of its elections, and the claims of its delayed locks.
+pub(crate) fn examines_long_lines(batch: &WriteBatch<'_>, lease: LeaseId, keys: &BTreeSet<Bytes>) -> bool {
+    // If the record cannot be read, the end fails too.
+    let delay = lock_delay(batch, lease, keys).ok().flatten();
+    let mut lines =
+        keys.iter().filter_map(|key| sync::candidates_for(key).or_else(|| delay.as_ref()?.line_of(key, lease)));
+    let mut weight = 0;
+    lines.any(|line| {
+        weight += scan_weight(batch.view(), &KeyRange::prefix(line));
+        weight >= LONG_LINES_WEIGHT
+    })
+}
+
 /// Deletes the keys of a lease.
 pub(crate) fn delete(batch: &mut WriteBatch<'_>, queues: &mut Queues, keys: &BTreeSet<Bytes>) -> Result<(), ReadError> {
-    let succession = succession(batch, queues, keys)?;
+    let succession = succession(batch, queues, keys, CANDIDATES_WEIGHT_MAX)?;
     delete_all(batch, keys, &succession)
 }
 
@@ -80,8 +100,10 @@ pub(crate) fn end_without_key(
     rights: &Rights,
 ) -> Result<(), ReadError> {
     let mut leases = batch.without_their_key();
+    let is_limited = !rights.is_all() && !leases.is_empty();
+    let shared = is_limited.then(|| batch.written_weight()).filter(|weight| *weight >= LARGE_WRITE_WEIGHT);
     // The limit comes first, because it also bounds the check of the rights to these keys.
-    if !rights.is_all() && leases.len() > 1 {
+    if is_limited && leases.len() > 1 {
         let all: DataSize = leases.iter().map(|lease| batch.leases().read().size(*lease)).sum();
         if all.keys + ENDED_LEASE_KEYS * leases.len() as i64 > ENDED_KEYS_MAX || all.kib > DataSize::USER_KIB_MAX {
             return Err(Rejection::RequestTooLarge.into());
@@ -93,7 +115,8 @@ pub(crate) fn end_without_key(
         return Err(Rejection::LeaseNotFound.into());
     }
     let attached: Vec<_> = leases.iter().filter_map(|lease| batch.leases().read().keys(*lease)).collect();
-    let succession = succession(batch, queues, attached.iter().flat_map(|keys| keys.iter()))?;
+    let candidates_max = CANDIDATES_WEIGHT_MAX - shared.unwrap_or(0);
+    let succession = succession(batch, queues, attached.iter().flat_map(|keys| keys.iter()), candidates_max)?;
     let mut size = DataSize::default();
     for (keys, lease) in attached.iter().zip(&leases) {
         let rest: Vec<&Bytes> = keys.iter().filter(|key| !batch.has_written(key)).collect();
@@ -103,7 +126,8 @@ pub(crate) fn end_without_key(
         // The data on one lease is limited when it is attached.
         let is_first = size == DataSize::default();
         size = size + DataSize { keys: rest.len() as i64, ..batch.leases().read().size(*lease) };
-        if !is_first && size.weight() > COST_MAX as i64 {
+        let exceeds_shared = shared.is_some_and(|written| written + size.weight() > DataSize::USER_KIB_MAX);
+        if exceeds_shared || (!is_first && size.weight() > COST_MAX as i64) {
             return Err(Rejection::RequestTooLarge.into());
         }
         delete_all(batch, rest, &succession)?;
@@ -117,8 +141,9 @@ fn succession<'k>(
     batch: &WriteBatch<'_>,
     queues: &mut Queues,
     keys: impl IntoIterator<Item = &'k Bytes>,
+    mut weight_left: i64,
 ) -> Result<Succession, Fault> {
-    let (mut succession, mut weight_left) = (Succession::new(), CANDIDATES_WEIGHT_MAX);
+    let mut succession = Succession::new();
     let elections = keys.into_iter().filter_map(|key| Some((key, sync::candidates_for(key)?)));
     for (leadership, folder) in elections.filter(|(key, _)| !batch.has_written(key)) {
         let line = match (weight_left > 0).then(|| queues.get(batch, &folder, weight_left)) {
@@ -166,7 +191,7 @@ pub(crate) fn expire(
         Ok(())
     })?;
     let staying = held(batch, queues, &delay, lease, &keys)?;
-    let succession = succession(batch, queues, attached)?;
+    let succession = succession(batch, queues, attached, CANDIDATES_WEIGHT_MAX)?;
     if staying.is_empty() {
         return keys.into_iter().try_for_each(|kv| end(batch, kv, &succession));
     }

@@ -143,7 +143,7 @@ impl Queues {
 }
 
 /// Approximate weight of the keys and the garbage in a range.
-fn scan_weight(view: &ReadView, range: &KeyRange) -> i64 {
+pub(crate) fn scan_weight(view: &ReadView, range: &KeyRange) -> i64 {
     let live = view.shared.key_counts.read().size_within(range).weight();
     live + view.shared.garbage_within(range)
 }

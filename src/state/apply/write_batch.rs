@@ -256,6 +256,12 @@ impl<'a> WriteBatch<'a> {
         self.deletes_left = LIMITED_DELETES_MAX;
     }
 
+    /// [Weight](DataSize::weight) of the keys that the command has written or deleted so far.
+    pub(crate) fn written_weight(&self) -> i64 {
+        let weight = |kv: &KeyValue| DataSize::of(kv).weight();
+        self.events.iter().map(|event| weight(&event.kv).max(event.previous.as_ref().map_or(0, weight))).sum()
+    }
+
     /// The [cost] that a recipe may still have.
     pub(crate) const fn cost_left(&self) -> usize {
         self.cost_max.saturating_sub(self.cost.get())

@@ -15,8 +15,8 @@ use model::{
 };
 use recipes::InUse;
 
-use crate::apply::txn;
 use crate::apply::write_batch::WriteBatch;
+use crate::apply::{expiry, txn};
 use crate::facts::auth::Auth;
 use crate::facts::lease::LeaseInfo;
 use crate::facts::tenants::Tenant;
@@ -159,6 +159,14 @@ impl Reader {
     #[must_use]
     pub fn size_on_lease(&self, id: LeaseId) -> DataSize {
         self.shared.load().leases.read().size(id)
+    }
+
+    /// Whether the end of a lease examines long lines of locks or elections. The call takes time in proportion to the keys of the lease.
+    #[must_use]
+    pub fn end_examines_long_lines(&self, id: LeaseId) -> bool {
+        let view = self.view();
+        let keys = view.shared.leases.read().keys(id);
+        keys.is_some_and(|keys| expiry::examines_long_lines(&WriteBatch::new(&view, &view.shared.leases), id, &keys))
     }
 
     /// Answers a read-only transaction at one revision.

@@ -7,7 +7,7 @@ use recipes::{
 };
 
 use super::grants::{secured, subject};
-use super::rig::{Rig, bytes, grant, lock, put_leased};
+use super::rig::{Rig, bytes, delete, grant, lock, put, put_leased};
 use crate::Outcome;
 
 const READ_WRITE: [Right; 2] = [Right::Read, Right::Write];
@@ -79,4 +79,19 @@ fn a_stored_answer_names_only_a_session_of_its_client_and_its_namespace() {
         once(&mut rig, &client, &record, recipes::Command::Claim(claim));
         assert_eq!(rig.reader().is_attached(LeaseId::new(lease), format!("/a/locks/x/{lease}").as_bytes()), is_used);
     }
+}
+
+#[test]
+fn a_large_delete_shares_its_limit_with_the_lease_that_it_ends() {
+    let (mut rig, user) = (secured(), subject("u", &READ_WRITE, "/a/"));
+    let session = Session::New(OpenSession { lease: LeaseId::new(1), ttl: 60, record: None });
+    let claim = lock("/a/locks/x/", session, Enqueue::Enqueue { waiting_max: None });
+    run(&mut rig, &user, Command::Recipe(recipes::Command::Claim(claim).encode())).unwrap();
+    for number in 0..300 {
+        run(&mut rig, &user, put_leased(&format!("/a/own/{number}"), 1)).unwrap();
+        run(&mut rig, &user, put(&format!("/a/locks/y{number}"), "")).unwrap();
+    }
+    assert_eq!(run(&mut rig, &user, delete("/a/locks/", "/a/locks0")), Err(Rejection::RequestTooLarge));
+    run(&mut rig, &user, delete("/a/locks/x/", "/a/locks/x0")).unwrap();
+    assert_eq!(rig.reader().leases(), []);
 }

@@ -321,3 +321,15 @@ fn the_end_of_a_lease_that_is_not_small_is_long_work() {
         assert_eq!(RUNS.load(Ordering::Relaxed), runs);
     }
 }
+
+#[test]
+fn the_end_of_a_session_examines_the_lines_of_its_leaderships_and_of_its_delayed_locks() {
+    let mut rig = Rig::in_memory();
+    rig.apply([open(1, DELAYED), open(2, "{}"), open(3, "{}"), open(4, DELAYED)]);
+    rig.apply([claim(1, &["x"]), claim(2, &["x"]), nominate(3, "e", 0), nominate(2, "e", 0), claim(4, &["y"])]);
+    crowd(&mut rig, "x", 200);
+    for number in 0..200 {
+        rig.apply([put(&format!("/a/priority-elections/e/candidates/other{number}"), "")]);
+    }
+    assert_eq!([1, 2, 3, 4].map(|lease| rig.reader().end_examines_long_lines(id(lease))), [true, false, true, false]);
+}
