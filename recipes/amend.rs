@@ -10,7 +10,7 @@ use model::{KeyValue, Revision, wire};
 use serde_json::Value;
 
 use crate::claim_place::sharers;
-use crate::give_up::token_of;
+use crate::give_up::{is_record, token_of};
 use crate::invalid::{Invalid, check_key};
 use crate::permission::{Owner, RequiredPermission};
 use crate::{ClaimRecord, ClaimStatus, Ledger, Place, contender_key};
@@ -84,7 +84,7 @@ impl Amend {
 
     pub(crate) fn apply<L: Ledger>(&self, ledger: &mut L) -> Result<AmendOutcome, L::Fault> {
         let Some(kv) = ledger.get(&self.record)? else { return Ok(AmendOutcome::NotHeld) };
-        ledger.permit_claim(&kv.key, || kv.lease.is_some())?;
+        ledger.permit_claim(&kv.key, || is_record(&kv))?;
         if ledger.is_foreign(kv.lease) {
             return Ok(AmendOutcome::NotHeld);
         }

@@ -21,7 +21,7 @@ use crate::claim_record::PLACES_MAX;
 use crate::invalid::{Invalid, check_key};
 use crate::names::{VERBATIM_NAMESPACE, notified_session};
 use crate::permission::{Owner, RequiredPermission};
-use crate::{ClaimRecord, ClaimStatus, Ledger, Place};
+use crate::{ClaimRecord, ClaimStatus, Ledger, Place, ResourceKind};
 
 /// Gives up a claim, whether it holds or waits.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -127,7 +127,7 @@ impl GiveUp {
 
     pub(crate) fn apply<L: Ledger>(&self, ledger: &mut L) -> Result<GiveUpOutcome, L::Fault> {
         let Some(kv) = ledger.get(&self.record)? else { return Ok(GiveUpOutcome::NotHeld) };
-        ledger.permit_claim(&kv.key, || kv.lease.is_some())?;
+        ledger.permit_claim(&kv.key, || is_record(&kv))?;
         let mut record = ClaimRecord::of(&kv);
         let token = token_of(&kv, &record, ledger)?;
         if self.token.is_some_and(|meant| meant != token) {
@@ -192,6 +192,13 @@ impl Notice {
             if is_session { ledger.put(self.key.clone(), self.value.clone(), lease) } else { Ok(()) }
         })
     }
+}
+
+/// Whether a key can be the record of a session's claim. In the namespace `-`, the name of a lock can be any folder.
+pub(crate) fn is_record(kv: &KeyValue) -> bool {
+    use ResourceKind::{Elections, LockSets, Locks, RwLocks, Semaphores};
+    let is_place = [Locks, Semaphores, Elections].iter().any(|kind| kind.admits(&kv.key));
+    kv.lease.is_some() && (is_place || [RwLocks, LockSets].iter().any(|kind| kind.has_metadata_at(&kv.key)))
 }
 
 /// The claim's token: the create revision of its first key. If another client has deleted that key, it is the record's

@@ -1,7 +1,7 @@
 //! Release of a claim that consists of one key, like those of etcd's clients: the key is deleted.
 
 use bytes::Bytes;
-use model::{Revision, wire};
+use model::{KeyValue, Revision, wire};
 
 use crate::invalid::{Invalid, check_key};
 use crate::permission::{Owner, RequiredPermission};
@@ -48,9 +48,7 @@ impl Release {
         let Some(claim) = ledger.get(&self.key)? else {
             return Ok(ReleaseOutcome::NotHeld);
         };
-        // A barrier has no session: every party may release it.
-        ledger
-            .permit_claim(&self.key, || claim.lease.is_some() || ResourceKind::Barriers.name_in(&self.key).is_some())?;
+        ledger.permit_claim(&self.key, || is_whole_claim(&claim))?;
         let current = claim.create_revision;
         if self.token.is_some_and(|token| token != current) {
             return Ok(ReleaseOutcome::Stale { current });
@@ -58,4 +56,13 @@ impl Release {
         ledger.delete(&self.key)?;
         Ok(ReleaseOutcome::Released { token: current })
     }
+}
+
+/// Whether the right to take part suffices to delete this key. etcd's `Unlock` and `Resign` can name any key, also a session's
+/// record or one part of a larger claim.
+fn is_whole_claim(kv: &KeyValue) -> bool {
+    use ResourceKind::{Barriers, CyclicBarriers, Elections, Groups, Locks};
+    let is_place = [Locks, Elections, Groups, CyclicBarriers].iter().any(|kind| kind.admits(&kv.key));
+    // A barrier has no session: every party may release it.
+    (kv.lease.is_some() && is_place) || Barriers.name_in(&kv.key).is_some()
 }

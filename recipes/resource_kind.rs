@@ -100,6 +100,12 @@ impl ResourceKind {
         !is_timer && self.name_in(key).map_or_else(|| !is_plain && !is_managed(key), |name| name.contains(&b'/'))
     }
 
+    /// Whether a key is in the folder for the metadata of this kind.
+    pub(crate) fn has_metadata_at(self, key: &[u8]) -> bool {
+        let rest = namespace_of(key).and_then(|(_, rest)| rest.strip_prefix(b"_meta/"));
+        rest.and_then(|rest| rest.strip_prefix(self.folder().as_bytes())).is_some_and(|rest| rest.starts_with(b"/"))
+    }
+
     /// The rest of a key in the folder of this kind.
     pub(crate) fn name_in(self, key: &[u8]) -> Option<&[u8]> {
         namespace_of(key)?.1.strip_prefix(self.folder().as_bytes())?.strip_prefix(b"/")

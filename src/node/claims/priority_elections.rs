@@ -55,10 +55,6 @@ impl Elections<'_> {
                 None => return Ok(place.keep(ClaimOutcome::Lost)),
                 Some(now) => claim = now,
             }
-            if claim.holder.is_none() && !claim.is_held() {
-                let fill = FillVacancy { prefix: prefix.clone() };
-                claim.revision = self.handle.run(permission.identity().clone(), fill).await?.0;
-            }
         }
         Ok(place.keep(if claim.is_held() {
             ClaimOutcome::Held { claim, was_held: false }
@@ -123,9 +119,35 @@ impl Elections<'_> {
         }
     }
 
+    /// Waits as [`Self::wait_behind_leader`] does. If the client may take part, it fills a vacancy and continues to wait.
+    pub(crate) async fn wait_to_lead(
+        self,
+        identity: &Identity,
+        prefix: &Bytes,
+        lease: LeaseId,
+        since: Revision,
+        wait: Duration,
+    ) -> Result<Option<Claim>, Error> {
+        let (key, deadline) = (contender_key(&candidates(prefix), lease), Instant::now() + wait);
+        let may_fill = || {
+            let auth = self.handle.auth().current();
+            auth.present_rights(identity).and_then(|rights| rights.may_have_place(prefix, &key)).is_ok()
+        };
+        let (mut since, mut left) = (since, wait);
+        loop {
+            let claim = self.wait_behind_leader(identity, prefix, lease, since, left).await?;
+            let is_vacant = claim.as_ref().is_some_and(|claim| claim.holder.is_none() && !claim.is_held());
+            if !is_vacant || left.is_zero() || !may_fill() {
+                return Ok(claim);
+            }
+            since = self.handle.plain().run(identity.clone(), FillVacancy { prefix: prefix.clone() }).await?.0;
+            left = deadline.saturating_duration_since(Instant::now());
+        }
+    }
+
     /// Returns the candidacy as of `since` or later, as soon as it leads or the election has no leader, or after `wait`. Returns `None` if the
     /// candidacy no longer exists. A later candidacy under the same id is another one, because its session may be of another client.
-    pub(crate) async fn wait_to_lead(
+    async fn wait_behind_leader(
         self,
         identity: &Identity,
         prefix: &Bytes,

@@ -5,11 +5,12 @@ use std::iter::once;
 use axum::http::header::ETAG;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
-use model::Rejection;
+use model::{KeyRange, RangeRequest, Rejection, Revision};
 use node::Claim;
 use recipes::names::SessionId;
 use recipes::{
-    Amend, AmendOutcome, Amendment, GiveUp, GiveUpExtent, GiveUpOutcome, Notify, NotifyOutcome, ResourceKind,
+    Amend, AmendOutcome, Amendment, GiveUp, GiveUpExtent, GiveUpOutcome, Notify, NotifyOutcome, Release, ResourceKind,
+    contender_key, readers, sharers, writers,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
@@ -124,11 +125,16 @@ pub(crate) async fn force(
 ) -> Result<Response, Problem> {
     check_reason(reason.as_ref())?;
     let meant = token_in(&headers)?;
-    let claim = match find(&rest, &caller, &resource, session).await {
+    let found = find(&rest, &caller, &resource, session).await;
+    let seen = rest.handle.revision();
+    let claim = match found {
         Ok(claim) => claim,
         // The lock may stay taken after its session. Then there is no session to notify.
         Err(problem) if problem.kind() == Kind::ClaimNotFound => {
-            return release(rest, caller, MemberPath { resource, session }, None, headers).await;
+            let of = MemberPath { resource: resource.clone(), session };
+            let released = release(rest.clone(), caller.clone(), of, None, headers).await?;
+            Box::pin(break_unlisted(&rest, &caller, &resource, session, seen, meant)).await?;
+            return Ok(released);
         }
         Err(problem) => return Err(problem),
     };
@@ -151,11 +157,42 @@ pub(crate) async fn force(
                 resource = notice.resource, session = %session, token = token.get(), by = notice.by,
                 reason = notice.reason, "a claim was broken"
             );
+            Box::pin(break_unlisted(&rest, &caller, &resource, session, seen, None)).await?;
             Ok(StatusCode::NO_CONTENT.into_response())
         }
         GiveUpOutcome::NotHeld | GiveUpOutcome::Stays { .. } => Ok(StatusCode::NO_CONTENT.into_response()),
         GiveUpOutcome::Stale { .. } => Err(stale(&resource)),
     }
+}
+
+/// Deletes the keys of a session that remain in a read-write lock after the end of its claim. They still hold the lock if a client has deleted
+/// or changed the claim's record. A key that is newer than `seen` belongs to a new claim, and stays.
+async fn break_unlisted(
+    rest: &Rest,
+    caller: &Caller,
+    resource: &Resource,
+    session: SessionId,
+    seen: Revision,
+    meant: Option<Revision>,
+) -> Result<(), Problem> {
+    if resource.kind != ResourceKind::RwLocks {
+        return Ok(());
+    }
+    let (prefix, mut left) = (resource.prefix(), Vec::new());
+    for folder in [writers(&prefix), readers(&prefix), sharers(&prefix)] {
+        let key = KeyRange::Single(contender_key(&folder, session.lease()));
+        let read = RangeRequest { serializable: true, ..RangeRequest::new(key) };
+        let kvs = rest.handle.range(caller, read).await.map_err(Problem::of_claims)?.kvs;
+        left.extend(kvs.into_iter().filter(|kv| kv.create_revision <= seen));
+    }
+    if left.first().zip(meant).is_some_and(|(first, meant)| first.create_revision != meant) {
+        return Err(stale(resource));
+    }
+    for kv in left {
+        let release = Release { key: kv.key, token: Some(kv.create_revision) };
+        rest.handle.run(caller.identity(), release).await.map_err(Problem::of_write)?;
+    }
+    Ok(())
 }
 
 /// Notifies the session of a claim that another client requests its release.

@@ -66,10 +66,15 @@ impl Tickets {
     ///
     /// # Errors
     ///
-    /// The ticket is invalid, or for another stream.
+    /// The ticket is invalid or for another stream, or the request does not ask for a stream. In the last case the ticket stays valid.
     pub(crate) fn redeem(&self, request: &mut Request) -> Result<(), Problem> {
         let is_of_event_source = *request.method() == Method::GET && accepts(request.headers(), EVENT_STREAM);
-        let Some((stream, name)) = ticketed(request.uri()).filter(|_| is_of_event_source) else { return Ok(()) };
+        let Some((stream, name)) = ticketed(request.uri()) else { return Ok(()) };
+        if !is_of_event_source {
+            let detail = "a ticket needs the method GET and the header Accept: text/event-stream";
+            let is_ticket = self.0.lock().contains_key(name);
+            return if is_ticket { Err(Problem::new(Kind::Unauthenticated, detail)) } else { Ok(()) };
+        }
         let ticket =
             self.0.lock().remove(name).filter(|ticket| ticket.until > Instant::now() && ticket.stream == stream);
         let detail = "the ticket was used, has expired, is for another stream, or is from another member";
@@ -123,7 +128,9 @@ mod tests {
         assert_eq!(redeem(&format!("/v1/watch?prefix=a&ticket={late}")), refused);
         assert_eq!(redeem("/v1/watch?prefix=a"), Ok(("/v1/watch?prefix=a".to_owned(), None)));
         let key = format!("/v1/kv/a?ticket={}", issue("/v1/kv/a"));
-        assert_eq!(redeemed(&tickets, &key, "application/json"), Ok((key.clone(), None)), "only streams have tickets");
+        assert_eq!(redeemed(&tickets, &key, "application/json"), refused, "only streams have tickets");
+        let other = "/v1/kv/a?ticket=none";
+        assert_eq!(redeemed(&tickets, other, "application/json"), Ok((other.to_owned(), None)));
     }
 
     #[tokio::test(start_paused = true)]

@@ -13,6 +13,7 @@ use model::{Identity, KeyRange, KeyValue, LeaseId, PutRequest, Rejection, Rights
 use recipes::{ClaimRecord, LockDelay, ResourceKind, contender_key, sync};
 
 use crate::apply::queues::{LINE_WEIGHT_MAX, Queues, scan_weight};
+use crate::apply::recipe_ledger::LINE_COST;
 use crate::apply::write_batch::WriteBatch;
 use crate::read::lookup;
 use crate::read::range::COST_MAX;
@@ -54,10 +55,10 @@ const SEARCH_WEIGHT: i64 = EXAMINED_WEIGHT_MAX / 2000;
 const SEARCH_BYTES: usize = 256;
 
 /// Maximum [weight](DataSize::weight) of the candidates among which one command chooses the next leaders.
-const CANDIDATES_WEIGHT_MAX: i64 = LINE_WEIGHT_MAX / 5;
+const CANDIDATES_WEIGHT_MAX: i64 = LINE_WEIGHT_MAX / 10;
 
 /// [Weight](DataSize::weight) of the search for the candidates of an election.
-const ELECTION_WEIGHT: i64 = CANDIDATES_WEIGHT_MAX / 2000;
+const ELECTION_WEIGHT: i64 = CANDIDATES_WEIGHT_MAX / 1000;
 
 /// The sessions of the next leaders, by the keys of the leaderships.
 type Succession = BTreeMap<Bytes, LeaseId>;
@@ -115,7 +116,8 @@ pub(crate) fn end_without_key(
         return Err(Rejection::LeaseNotFound.into());
     }
     let attached: Vec<_> = leases.iter().filter_map(|lease| batch.leases().read().keys(*lease)).collect();
-    let candidates_max = CANDIDATES_WEIGHT_MAX - shared.unwrap_or(0);
+    let spent = if is_limited { shared.unwrap_or(0).max((batch.spent() / LINE_COST) as i64) } else { 0 };
+    let candidates_max = CANDIDATES_WEIGHT_MAX - spent;
     let succession = succession(batch, queues, attached.iter().flat_map(|keys| keys.iter()), candidates_max)?;
     let mut size = DataSize::default();
     for (keys, lease) in attached.iter().zip(&leases) {

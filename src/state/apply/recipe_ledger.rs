@@ -29,6 +29,9 @@ const LIMITED_COST_MAX: usize = COST_MAX / 2;
 /// The same for a command that releases something. A client must be able to leave a line that is too long to join.
 const RELEASE_COST_MAX: usize = LIMITED_COST_MAX + LIMITED_COST_MAX / 5;
 
+/// Cost of each unit of a line's weight. The member reads the key, and also sorts it into the index.
+pub(crate) const LINE_COST: usize = 2;
+
 /// The ledger of one command.
 pub(crate) struct BatchLedger<'a, 'd> {
     pub(crate) batch: &'a mut WriteBatch<'d>,
@@ -94,10 +97,10 @@ impl Ledger for BatchLedger<'_, '_> {
         self.caller.rights.may(Right::Read, &KeyRange::prefix(prefix.clone()))?;
         // A line costs the same whether or not this member has it in memory.
         let is_charged = self.charged_lines.as_mut().is_some_and(|charged| charged.insert(prefix.clone()));
-        let weight_max = if is_charged { self.batch.cost_left() as i64 } else { LINE_WEIGHT_MAX };
+        let weight_max = if is_charged { (self.batch.cost_left() / LINE_COST) as i64 } else { LINE_WEIGHT_MAX };
         let line = self.queues.get(self.batch, prefix, weight_max)?;
         if is_charged {
-            self.batch.charge(usize::try_from(line.weight).unwrap_or(0));
+            self.batch.charge(LINE_COST * usize::try_from(line.weight).unwrap_or(0));
         }
         Ok(&line.queue)
     }

@@ -262,6 +262,11 @@ impl<'a> WriteBatch<'a> {
         self.events.iter().map(|event| weight(&event.kv).max(event.previous.as_ref().map_or(0, weight))).sum()
     }
 
+    /// The [cost] of a recipe so far.
+    pub(crate) const fn spent(&self) -> usize {
+        self.cost.get()
+    }
+
     /// The [cost] that a recipe may still have.
     pub(crate) const fn cost_left(&self) -> usize {
         self.cost_max.saturating_sub(self.cost.get())

@@ -72,7 +72,7 @@ impl Lease {
         let is_permitted = if rights.is_all() {
             true
         } else if identity.owns(&self.owner) {
-            let is_given = |key: &Bytes| cause_of(key, id).is_some();
+            let is_given = |key: &Bytes| self.is_given_to_owner(key, id);
             let has_own_key = !self.keys.iter().take(EXEMPT_KEYS_MAX).all(is_given);
             let is_of_tenant = has_own_key || *identity.lease_owner() == *self.owner;
             is_of_tenant && self.is_within(rights, &OWN_KEYS, is_given)
@@ -91,16 +91,17 @@ impl Lease {
         beyond.by_ref().take(EXEMPT_KEYS_MAX).all(is_exempt) && beyond.next().is_none()
     }
 
-    /// Whether the lease has the [cause](cause_of) of this key. The rights to the cause then decide for both keys.
+    /// Whether a member attaches this key because of another key of the lease: a notice because of the session's record, or a
+    /// leadership because of the candidacy. The rights to that other key decide for both.
     fn has_cause_of(&self, key: &Bytes, id: LeaseId) -> bool {
-        cause_of(key, id).is_some_and(|cause| self.keys.contains(&cause))
+        let cause = notified_session(key, id).or_else(|| candidacy_of_leader(key, id));
+        cause.is_some_and(|cause| self.keys.contains(&cause))
     }
-}
 
-/// The key because of which a member attaches `key` to a lease: the session's record for a notice, or the candidacy for a
-/// leadership. The owner never needs a right to such a `key`, because other clients can delete its cause.
-fn cause_of(key: &Bytes, id: LeaseId) -> Option<Bytes> {
-    notified_session(key, id).or_else(|| candidacy_of_leader(key, id))
+    /// Whether the owner needs no right to this key. It never needs a right to a leadership, because other clients can delete the candidacy.
+    fn is_given_to_owner(&self, key: &Bytes, id: LeaseId) -> bool {
+        candidacy_of_leader(key, id).is_some() || self.has_cause_of(key, id)
+    }
 }
 
 /// Refuses a put of the notice to a session, for users other than root. The session trusts its notices, so only a recipe that has
@@ -323,7 +324,7 @@ impl LeaseTable {
         self.leases.get(&id).is_some_and(|lease| {
             let is_owner = identity.owns(&lease.owner);
             let is_given =
-                |key: &Bytes| if is_owner { cause_of(key, id).is_some() } else { lease.has_cause_of(key, id) };
+                |key: &Bytes| if is_owner { lease.is_given_to_owner(key, id) } else { lease.has_cause_of(key, id) };
             let is_exempt = |key: &Bytes| is_given(key) || is_session_record(key, id);
             let is_own_key = |key: &Bytes| lease.key.as_ref() == Some(key);
             lease.is_within(rights, &OWN_KEYS, is_exempt)

@@ -118,7 +118,7 @@ fn a_recipe_that_deletes_a_range_is_long_work() {
 fn the_lines_of_a_recipe_share_one_budget_unless_its_user_is_root() {
     let (mut rig, user) = (secured(), subject("u", &[Right::Read, Right::Write], "/pay/"));
     let lines = ["/pay/locks/a/", "/pay/locks/b/"];
-    for (line, number) in lines.iter().flat_map(|line| (0..300).map(move |number| (line, number))) {
+    for (line, number) in lines.iter().flat_map(|line| (0..150).map(move |number| (line, number))) {
         as_cluster(&mut rig, put(&format!("{line}other/{number}"), "")).unwrap();
     }
     let claim = |lease, lines: &[&str]| {
@@ -141,7 +141,7 @@ fn the_lines_of_a_release_share_a_larger_budget() {
     let lines = ["/pay/locks/a/", "/pay/locks/b/"];
     as_cluster(&mut rig, grant(1)).unwrap();
     for line in lines {
-        for number in 0..550 {
+        for number in 0..275 {
             as_cluster(&mut rig, put(&format!("{line}other/{number}"), "")).unwrap();
         }
         as_cluster(&mut rig, put_leased(&format!("{line}1"), 1)).unwrap();

@@ -612,6 +612,40 @@ fn the_right_to_take_part_changes_no_key_without_a_lease_but_a_barrier() {
     ok(&mut rig, &who, recipe(&Release { key: bytes("/pay/barriers/b"), token: None }.into()));
 }
 
+#[test]
+fn the_right_to_take_part_ends_only_whole_claims() {
+    let (mut rig, who) = (secured(), member("a"));
+    ok(&mut rig, &who, grant(1));
+    let commands = |key: &str| {
+        [
+            recipe(&Release { key: bytes(key), token: None }.into()),
+            recipe(&Amend { record: bytes(key), token: None, change: Amendment::Meta(bytes("{}")) }.into()),
+            recipe(&GiveUp { record: bytes(key), token: None, extent: GiveUpExtent::Whole }.into()),
+        ]
+    };
+    for folder in ["_sessions", "priority-elections/e/candidates", "rw-locks/a/write", "_meta/queues/q/holds", "kv"] {
+        let key = format!("/pay/{folder}/1");
+        ok(&mut rig, &Identity::cluster(), put_leased(&key, 1));
+        for command in commands(&key) {
+            denied(&mut rig, &who, command);
+        }
+    }
+    for key in ["/pay/_meta/rw-locks/a/1", "/pay/_meta/lock-sets/a/1", "/pay/semaphores/a/claims/1"] {
+        ok(&mut rig, &Identity::cluster(), put_leased(key, 1));
+        let [release, amend, give_up] = commands(key);
+        denied(&mut rig, &who, release.clone());
+        // The last command finds no key.
+        for command in [amend, give_up, release] {
+            ok(&mut rig, &who, command);
+        }
+    }
+    for key in ["/pay/locks/a/1", "/pay/elections/a/1", "/pay/groups/a/1", "/pay/cyclic-barriers/a/parties/1"] {
+        ok(&mut rig, &Identity::cluster(), put_leased(key, 1));
+        let [release, ..] = commands(key);
+        ok(&mut rig, &who, release);
+    }
+}
+
 /// A member takes back the claim of a request that loses its rights. So a request without them must get no claim.
 #[test]
 fn a_repeated_claim_that_writes_nothing_needs_the_right_to_take_part() {

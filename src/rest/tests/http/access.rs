@@ -180,3 +180,20 @@ async fn an_admin_of_a_prefix_of_keys_breaks_claims_there() {
     call(client, &admin, Method::GET, &claim, "").await.problem(404, "claim-not-found");
     member.stop().await;
 }
+
+#[tokio::test]
+async fn an_admin_breaks_a_read_write_lock_without_its_record() {
+    let issuer = Issuer::of("pay");
+    let member = secured(issuer.believed()).await;
+    let client = member.client;
+    let [holder, admin] = ["locks:acquire", "locks:admin"].map(|scope| issuer.token(scope, scope));
+    let opened = call(client, &holder, Method::POST, "/v1/sessions", r#"{"ttl":"5m"}"#).await.expect(201);
+    let (claims, session) = ("/v1/rw-locks/a/claims", opened["id"].as_str().unwrap());
+    call(client, &holder, Method::PUT, &format!("{claims}/{session}"), r#"{"mode":"exclusive"}"#).await.expect(201);
+    let record = json!({"key": STANDARD.encode(format!("/pay/_meta/rw-locks/a/{session}"))}).to_string();
+    call(client, &holder, Method::POST, "/v3/lock/unlock", &record).await.expect(403);
+    assert_eq!(call(client, &admin, Method::POST, "/v3/kv/deleterange", &record).await.expect(200)["deleted"], "1");
+    call(client, &admin, Method::DELETE, &format!("{claims}/{session}?force=true"), "").await.expect(204);
+    call(client, &admin, Method::POST, claims, r#"{"ttl":"5m","mode":"exclusive"}"#).await.expect(201);
+    member.stop().await;
+}

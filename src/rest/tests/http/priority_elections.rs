@@ -125,6 +125,16 @@ async fn a_candidate_that_hangs_up_withdraws_and_a_vacancy_is_filled() {
 }
 
 #[tokio::test]
+async fn a_read_that_waits_fills_a_vacancy() {
+    let member = Member::start().await;
+    let client = member.client;
+    let (first, second) = (stand(client, 0, 201).await, stand(client, 0, 202).await);
+    client.delete(&format!("/v1/kv/%2Fdefault%2Fpriority-elections%2Fprimary%2Fcandidates%2F{first}")).await;
+    assert_eq!(client.get(&format!("{}?wait=1m", candidate(&second))).await.expect(200)["state"], "leader");
+    member.stop().await;
+}
+
+#[tokio::test]
 async fn invalid_requests_are_refused() {
     let member = Member::start().await;
     let client = member.client;
