@@ -279,10 +279,10 @@ async fn no_answer_shows_the_ttl_of_a_session_that_the_caller_only_names() {
     let grant = AuthCommand::RoleGrantPermission { role: "alice".to_owned(), permission };
     member.handle().auth().change(Identity::cluster(), grant).await.expect("a permission");
     let (svc, alice) = (User::of(&member, "svc").await, User::of(&member, "alice").await);
-    svc.call(Method::PUT, "/v1/sessions/1f", r#"{"ttl":"10m"}"#).await.expect(201);
-    for (key, path) in
-        [("/alice/locks/x/1f", "locks/x/claims/1f"), ("/alice/elections/x/1f", "elections/x/candidates/1f")]
-    {
+    let session = svc.call(Method::POST, "/v1/sessions", r#"{"ttl":"10m"}"#).await.expect(201);
+    let id = session["id"].as_str().expect("a session");
+    for (folder, members) in [("locks", "claims"), ("elections", "candidates")] {
+        let (key, path) = (format!("/alice/{folder}/x/{id}"), format!("{folder}/x/{members}/{id}"));
         let put = PutRequest { key: key.into(), ..PutRequest::default() };
         member.handle().put(identity_of(&member, "alice"), put).await.expect("her own key");
         let claim = alice.call(Method::GET, &format!("/v1/ns/alice/{path}"), "").await.expect(200);
@@ -292,9 +292,9 @@ async fn no_answer_shows_the_ttl_of_a_session_that_the_caller_only_names() {
     alice.call(Method::PUT, "/v1/ns/alice/sessions/2f", r#"{"ttl":"10m"}"#).await.expect(201);
     let own = alice.call(Method::PUT, &format!("{party}/2f"), r#"{"parties":1}"#).await.expect(200);
     assert_eq!(own["ttl"], "600s");
-    let left = alice.call(Method::DELETE, &format!("{party}/1f"), "").await.expect(202);
+    let left = alice.call(Method::DELETE, &format!("{party}/{id}"), "").await.expect(202);
     assert!(left["ttl"].is_null(), "{left}");
-    let listed = alice.call(Method::GET, "/v1/ns/-/sessions?ids=1f,2f", "").await.expect(200);
+    let listed = alice.call(Method::GET, &format!("/v1/ns/-/sessions?ids={id},2f"), "").await.expect(200);
     assert!(listed["items"][0]["id"] == "2f" && listed["items"][1].is_null(), "{listed}");
     member.stop().await;
 }
