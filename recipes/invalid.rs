@@ -64,7 +64,7 @@ pub enum Invalid {
     /// 1 to 64 labels, and needs at least one acknowledgement. The labels of all steps have at most 16 KiB.
     #[error(
         "a rollout has 1 to 64 steps, each of 1 to 100 percent or of 1 to 64 labels, and of at least one acknowledgement; \
-         all labels have at most 16 KiB"
+         the labels of all steps together have at most 16 KiB"
     )]
     BadPlan,
     /// Only commands whose outcome is stored can be idempotent.

@@ -72,7 +72,7 @@ pub enum Rejection {
     #[error("etcdserver: too large lease TTL")]
     LeaseTtlTooLarge,
     /// The user has the maximum number of leases and sessions. Revoke some, or wait until they expire.
-    #[error("leases of a user limit reached")]
+    #[error("lease limit of the user reached")]
     TooManyLeases,
     /// Authentication cannot be enabled without the user `root`. Add it first.
     #[error("etcdserver: root user does not exist")]

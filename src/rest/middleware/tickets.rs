@@ -71,7 +71,7 @@ impl Tickets {
         let is_of_event_source = *request.method() == Method::GET && accepts(request.headers(), EVENT_STREAM);
         let Some((stream, name)) = ticketed(request.uri()) else { return Ok(()) };
         if !is_of_event_source {
-            let detail = "a ticket needs the method GET and the header Accept: text/event-stream";
+            let detail = "a request with a ticket must use GET and send the header Accept: text/event-stream";
             let is_ticket = self.0.lock().contains_key(name);
             return if is_ticket { Err(Problem::new(Kind::Unauthenticated, detail)) } else { Ok(()) };
         }

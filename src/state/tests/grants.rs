@@ -696,7 +696,7 @@ fn only_a_writer_of_its_whole_namespace_makes_a_session_span_namespaces() {
     // A plain lease can span namespaces, and so can a session in the guest's own namespace.
     ok(&mut rig, &guest, acquire(Session::Existing(LeaseId::new(3))));
     ok(&mut rig, &guest, put_leased("/own/_sessions/3", 3));
-    ok(&mut rig, &subject("owner", &[Right::Write], "/pay/"), delete("/pay/", "/pay0"));
+    ok(&mut rig, &subject("owner", &[Right::Read, Right::Write], "/pay/"), delete("/pay/", "/pay0"));
     assert_eq!(rig.keys_of(LeaseId::new(3)), ["/own/_sessions/3", "/own/a"]);
 }
 
@@ -707,7 +707,7 @@ fn the_owner_of_a_namespace_deletes_a_claim_that_looks_like_the_record_of_a_sess
     ok(&mut rig, &guest, put_leased("/own/a", 1));
     let [claim, _] = claim_and_campaign("/pay/locks/_sessions/", 1);
     ok(&mut rig, &guest, claim);
-    ok(&mut rig, &subject("owner", &[Right::Write], "/pay/"), delete("/pay/", "/pay0"));
+    ok(&mut rig, &subject("owner", &[Right::Read, Right::Write], "/pay/"), delete("/pay/", "/pay0"));
     assert_eq!(rig.keys_of(LeaseId::new(1)), ["/own/a"]);
 }
 
