@@ -19,7 +19,7 @@ use crate::claim::first_of;
 use crate::invalid::{Invalid, check_key};
 use crate::permission::{Owner, RequiredPermission};
 use crate::sync::write;
-use crate::{ClaimOutcome, ClaimStatus, Claimed, Ledger, Place, ResourceKind, Session, contender_key};
+use crate::{ClaimOutcome, ClaimStatus, Claimed, Ledger, Place, ResourceKind, Session, contender_key, lists_keys};
 
 /// Makes a session a candidate, or changes the value of its candidacy.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -173,7 +173,7 @@ impl Proclaim {
             None => None,
         };
         Ok(match leader {
-            Some(leader) if leader.create_revision == self.term => {
+            Some(leader) if leader.create_revision == self.term && !lists_keys(&leader.key) => {
                 ledger.permit_claim(&leader.key, || {
                     leader.lease.is_some() && ResourceKind::Elections.admits(&leader.key)
                 })?;

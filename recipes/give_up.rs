@@ -21,7 +21,7 @@ use crate::claim_record::PLACES_MAX;
 use crate::invalid::{Invalid, check_key};
 use crate::names::{VERBATIM_NAMESPACE, notified_session};
 use crate::permission::{Owner, RequiredPermission};
-use crate::{ClaimRecord, ClaimStatus, Ledger, Place, ResourceKind};
+use crate::{ClaimRecord, ClaimStatus, Ledger, Place, ResourceKind, lists_keys};
 
 /// Gives up a claim, whether it holds or waits.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -196,9 +196,9 @@ impl Notice {
 
 /// Whether a key can be the record of a session's claim. In the namespace `-`, the name of a lock can be any folder.
 pub(crate) fn is_record(kv: &KeyValue) -> bool {
-    use ResourceKind::{Elections, LockSets, Locks, RwLocks, Semaphores};
+    use ResourceKind::{Elections, Locks, Semaphores};
     let is_place = [Locks, Semaphores, Elections].iter().any(|kind| kind.admits(&kv.key));
-    kv.lease.is_some() && (is_place || [RwLocks, LockSets].iter().any(|kind| kind.has_metadata_at(&kv.key)))
+    kv.lease.is_some() && (is_place || lists_keys(&kv.key))
 }
 
 /// The claim's token: the create revision of its first key. If another client has deleted that key, it is the record's

@@ -44,7 +44,7 @@ pub mod testing;
 pub use amend::{Amend, AmendOutcome, Amendment};
 pub use claim::{Claim, ClaimOutcome, Claimed, Enqueue, HOLD_BYTES_MAX, HOLDS_MAX};
 pub use claim_place::{ClaimCounts, ClaimStatus, Contenders, Place, contender_key, readers, sharers, writers};
-pub use claim_record::{ClaimRecord, PLACES_MAX, weight_of};
+pub use claim_record::{ClaimRecord, PLACES_MAX, lists_keys, weight_of};
 pub use command::{Command, Outcome, Recipe, apply};
 pub use election::{Campaign, Proclaim, ProclaimOutcome, ValueMetadata};
 pub use expiring::{PutExpiring, PutExpiringOutcome};

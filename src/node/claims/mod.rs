@@ -246,7 +246,8 @@ impl Locks<'_> {
         let mut token = record.create_revision;
         if key != record_key {
             let first = self.handle.range(identity, here(&key).at(read.revision)).await?;
-            let Some(first) = first.kvs.into_iter().next() else { return Ok(None) };
+            // Another client can have written a record on another lease.
+            let Some(first) = first.kvs.into_iter().find(|first| first.lease == record.lease) else { return Ok(None) };
             token = first.create_revision;
         }
         // A claim's key names its session. The lease that the key is attached to can be another one.

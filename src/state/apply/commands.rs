@@ -209,7 +209,9 @@ impl Machine {
         })?;
         if is_limited {
             written.events.iter().try_for_each(|event| refuse_notice(&event.kv.key, event.kv.lease))?;
-            self.shared.leases.read().admit(&written.events)?;
+            let leases = self.shared.leases.read();
+            leases.permit_rewrites(&written.events, identity, rights)?;
+            leases.admit(&written.events)?;
         }
         self.shared.tenants.read().admit(&written.events)?;
         self.take_in(group, written)?;

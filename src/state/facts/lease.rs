@@ -11,7 +11,7 @@ use bytes::Bytes;
 use model::{Event, Identity, KeyRange, LeaseId, Rejection, Right, Rights, namespace_of};
 use recipes::names::{VERBATIM_NAMESPACE, notified_session};
 use recipes::sync::candidacy_of_leader;
-use recipes::{InUse, ResourceCounts, SESSION_RECORDS, contender_key, is_session_record};
+use recipes::{InUse, ResourceCounts, SESSION_RECORDS, contender_key, is_session_record, lists_keys};
 
 use crate::format::{self, LeaseRecord};
 use crate::{DataSize, Fault};
@@ -280,6 +280,18 @@ impl LeaseTable {
             lease_with_record(before).map_or(Ok(()), |lease| lease.permit(before, identity, rights))?;
         }
         Ok(())
+    }
+
+    /// Checks the puts that rewrite the separate record of a claim on its lease. The record names other keys of that lease.
+    pub(crate) fn permit_rewrites(
+        &self,
+        events: &[Event],
+        identity: &Identity,
+        rights: &Rights,
+    ) -> Result<(), Rejection> {
+        let records = events.iter().filter(|Event { kv, .. }| kv.lease.is_some() && lists_keys(&kv.key));
+        let leases: BTreeSet<LeaseId> = records.map(|event| event.kv.lease).collect();
+        leases.into_iter().try_for_each(|id| self.permit(id, identity, rights))
     }
 
     /// Checks the events that make a session span several namespaces. The writers of the session's namespace cannot close such a

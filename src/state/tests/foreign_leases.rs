@@ -1,13 +1,13 @@
 //! A tenant cannot change the leases of other clients through recipes, or take the right to renew them.
 
 use bytes::Bytes;
-use model::{Command, Identity, LeaseId, Rejection, Right};
+use model::{Command, Identity, LeaseId, PutRequest, Rejection, Right};
 use recipes::{
     Enqueue, Idempotent, IdempotentOutcome, OpenSession, Proclaim, Session, SessionRecord, ValueMetadata, contender_key,
 };
 
 use super::grants::{secured, subject};
-use super::rig::{Rig, bytes, delete, grant, lock, put, put_leased};
+use super::rig::{Rig, bytes, delete, grant, lock, put, put_leased, put_request};
 use crate::Outcome;
 
 const READ_WRITE: [Right; 2] = [Right::Read, Right::Write];
@@ -94,4 +94,22 @@ fn a_large_delete_shares_its_limit_with_the_lease_that_it_ends() {
     assert_eq!(run(&mut rig, &user, delete("/a/locks/", "/a/locks0")), Err(Rejection::RequestTooLarge));
     run(&mut rig, &user, delete("/a/locks/x/", "/a/locks/x0")).unwrap();
     assert_eq!(rig.reader().leases(), []);
+}
+
+#[test]
+fn only_a_client_with_the_right_to_its_lease_rewrites_the_record_of_a_claim() {
+    let (mut rig, owner) = (secured(), subject("owner", &READ_WRITE, "/a/"));
+    run(&mut rig, &owner, grant(1)).unwrap();
+    run(&mut rig, &owner, put_leased("/a/locks/orders/1", 1)).unwrap();
+    for folder in ["/a/_meta/rw-locks/pub/", "/a/_meta/lock-sets/pub/"] {
+        let (record, guest) = (format!("{folder}1"), subject("guest", &READ_WRITE, folder));
+        run(&mut rig, &owner, put_leased(&record, 1)).unwrap();
+        let (term, forged) = (rig.reader().revision(), r#"{"keys":["/a/locks/orders/1"]}"#);
+        let proclaim = Proclaim { prefix: bytes(folder), term, value: bytes(forged), about: None };
+        run(&mut rig, &guest, Command::Recipe(recipes::Command::Proclaim(proclaim).encode())).unwrap();
+        assert_eq!(rig.reader().revision(), term, "the record is no candidacy");
+        let rewrite = || Command::Put(PutRequest { ignore_lease: true, ..put_request(&record, forged) });
+        assert_eq!(run(&mut rig, &guest, rewrite()), Err(Rejection::PermissionDenied));
+        run(&mut rig, &owner, rewrite()).unwrap();
+    }
 }
