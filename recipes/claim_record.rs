@@ -114,7 +114,7 @@ impl ClaimRecord {
 }
 
 /// Whether a key is in a folder for separate records. A release deletes the keys that such a record lists. So only the recipes of
-/// claims rewrite it, or a client with the right to its lease.
+/// claims and root write it on a lease.
 #[must_use]
 pub fn lists_keys(key: &[u8]) -> bool {
     [ResourceKind::RwLocks, ResourceKind::LockSets].iter().any(|kind| kind.has_metadata_at(key))

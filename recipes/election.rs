@@ -90,6 +90,9 @@ impl ValueMetadata {
 
 impl Campaign {
     pub(crate) fn check(&self) -> Result<(), Invalid> {
+        if lists_keys(&self.prefix) {
+            return Err(Invalid::RecordMisplaced);
+        }
         self.place().check(self.session.lease())?;
         self.session.check()?;
         check_about(self.about.as_ref(), &self.prefix)?;

@@ -15,7 +15,7 @@
 use bytes::Bytes;
 use model::{KeyValue, LeaseId, wire};
 
-use super::keys::{NoSession, absent, below, found, write_party};
+use super::keys::{NoSession, absent, below, found, permit_party, write_party};
 use super::numbers;
 use crate::invalid::{Invalid, check_key};
 use crate::permission::{Owner, RequiredPermission};
@@ -246,6 +246,7 @@ impl Leave {
         let is_there = ledger.get(&key)?.is_some();
         let remaining = ledger.contenders(&waiters)?.len() - usize::from(is_there);
         if is_there {
+            permit_party(ledger, &key, self.lease)?;
             ledger.delete(&key)?;
             if remaining == 0 && is_ready {
                 ledger.delete(&ready)?;

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use model::{KeyValue, wire};
 
-use super::keys::{NoSession, absent, write, write_party};
+use super::keys::{NoSession, absent, permit_party, write, write_party};
 use crate::invalid::{Invalid, check_key};
 use crate::permission::RequiredPermission;
 use crate::{Ledger, Session, contender_key};
@@ -54,6 +54,7 @@ impl Join {
         match (present, absent(&self.session, ledger)) {
             // The session that was to be opened exists and is a member: this repeats its first request.
             (Some(before), None | Some(NoSession::Conflict)) => {
+                permit_party(ledger, &key, lease)?;
                 let member = write(ledger, Some(&before), key, self.value.clone(), lease)?;
                 Ok(JoinOutcome::Joined { member, is_new: false })
             }

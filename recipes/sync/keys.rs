@@ -23,6 +23,12 @@ pub(super) fn absent<L: Ledger>(session: &Session, ledger: &L) -> Option<NoSessi
     }
 }
 
+/// Checks the right to replace or delete the key of a party. A client of etcd can have a key with this name on another lease, and the right
+/// to take part does not cover such a key.
+pub(super) fn permit_party<L: Ledger>(ledger: &L, key: &[u8], lease: LeaseId) -> Result<(), L::Fault> {
+    if ledger.get(key)?.is_some_and(|kv| kv.lease != lease) { ledger.permit_claim(key, || false) } else { Ok(()) }
+}
+
 /// Writes the key of a new party, after its session if that is new.
 pub(super) fn write_party<L: Ledger>(
     ledger: &mut L,
@@ -30,6 +36,7 @@ pub(super) fn write_party<L: Ledger>(
     key: Bytes,
     value: Bytes,
 ) -> Result<KeyValue, L::Fault> {
+    permit_party(ledger, &key, session.lease())?;
     session.open_for(&key, ledger)?;
     write(ledger, None, key, value, session.lease())
 }

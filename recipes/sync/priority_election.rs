@@ -21,7 +21,7 @@ use bytes::Bytes;
 use model::{KeyValue, LeaseId, Revision, namespace_of, wire};
 
 use super::candidate::{CANDIDATES, Candidate, priority_in};
-use super::keys::{NoSession, absent, below, write};
+use super::keys::{NoSession, absent, below, permit_party, write};
 use super::succession::{positions, successor};
 use crate::invalid::{Invalid, check_key};
 use crate::permission::{Owner, RequiredPermission};
@@ -197,6 +197,8 @@ impl Nominate {
             before => {
                 if is_new {
                     self.session.open_for(&key, ledger)?;
+                } else {
+                    permit_party(ledger, &key, lease)?;
                 }
                 write(ledger, before.as_ref(), key, self.value.clone(), lease)?
             }

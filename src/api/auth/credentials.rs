@@ -151,11 +151,12 @@ impl Credentials {
 
     /// Records that the client of the connection is authenticated, and that the request is of this user.
     fn note_known(&self, identity: &Identity) {
+        let owner = identity.owner();
         if let Some(activity) = &self.activity {
-            activity.know();
+            activity.know_as(&owner);
         }
         if let Some(account) = &self.account {
-            account.move_to(&identity.owner());
+            account.move_to(&owner);
         }
     }
 }

@@ -6,8 +6,11 @@ use std::sync::{Arc, LazyLock, OnceLock};
 use std::time::Instant;
 
 use node::in_own_task;
+use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::{AbortHandle, yield_now};
+
+use crate::connection::users::{ConnectionId, Users};
 
 /// Number of passes of a connection (`account.rs`). A client can send its next request just before the last one has
 /// freed its pass.
@@ -30,6 +33,12 @@ struct Inner {
     /// Time of the last answer or of the connection's start, in nanoseconds.
     used_at: AtomicU64,
     is_known: AtomicBool,
+    /// The user of the first authenticated request.
+    user: OnceLock<String>,
+    /// The list of the connections by user, and the entry of this connection.
+    listed: Option<(Arc<Mutex<Users>>, ConnectionId)>,
+    /// Whether the connection was removed from that list.
+    is_unlisted: AtomicBool,
     /// Whether the last token was refused.
     has_bad_token: AtomicBool,
     /// After a refusal, its holder has the next token checked.
@@ -52,11 +61,26 @@ pub(crate) struct ActiveRequest {
 
 impl Default for Activity {
     fn default() -> Self {
+        Self::new(None)
+    }
+}
+
+impl Activity {
+    /// Creates the activity of a new connection, and lists the connection in `users`.
+    pub(crate) fn listed_in(users: &Arc<Mutex<Users>>, id: ConnectionId) -> Self {
+        users.lock().anonymous.insert(id);
+        Self::new(Some((Arc::clone(users), id)))
+    }
+
+    fn new(listed: Option<(Arc<Mutex<Users>>, ConnectionId)>) -> Self {
         Self(Arc::new(Inner {
             requests: AtomicUsize::new(0),
             begun: AtomicU64::new(0),
             used_at: AtomicU64::new(now()),
             is_known: AtomicBool::new(false),
+            user: OnceLock::new(),
+            listed,
+            is_unlisted: AtomicBool::new(false),
             has_bad_token: AtomicBool::new(false),
             token_turn: Semaphore::new(1),
             passes: Arc::new(Semaphore::new(PASSES)),
@@ -64,9 +88,7 @@ impl Default for Activity {
             task: OnceLock::new(),
         }))
     }
-}
 
-impl Activity {
     /// Records a request.
     pub(crate) fn begin(&self) -> ActiveRequest {
         self.0.requests.fetch_add(1, Ordering::Relaxed);
@@ -99,9 +121,33 @@ impl Activity {
         self.0.is_known.load(Ordering::Relaxed)
     }
 
-    /// Records that the client is authenticated.
+    /// Records that the client does not have to authenticate.
     pub(crate) fn know(&self) {
         self.0.is_known.store(true, Ordering::Relaxed);
+        self.unlist();
+    }
+
+    /// Records that a request is of this user. After a request of a second user, the connection belongs to neither.
+    pub(crate) fn know_as(&self, user: &str) {
+        self.0.is_known.store(true, Ordering::Relaxed);
+        if self.0.user.get().is_none() && self.0.user.set(user.to_owned()).is_ok() {
+            if let Some((users, id)) = &self.0.listed {
+                users.lock().assign(*id, user);
+            }
+        } else if self.0.user.get().is_some_and(|first| first != user) {
+            self.unlist();
+        }
+    }
+
+    /// Removes the connection from the list of the connections by user. Only the first call takes a lock.
+    pub(crate) fn unlist(&self) {
+        if let Some((users, id)) = &self.0.listed
+            && !self.0.is_unlisted.load(Ordering::Relaxed)
+        {
+            let mut users = users.lock();
+            users.remove(*id, self.0.user.get().map(String::as_str));
+            self.0.is_unlisted.store(true, Ordering::Relaxed);
+        }
     }
 
     /// Records the result of the check of a token.

@@ -5,6 +5,9 @@
 //! connections. A connection is only refused if all others are in use. The last places are reserved for addresses
 //! without a connection, so that no client can keep all others out.
 //!
+//! A user can have many addresses. So other rules apply while one user has more than half of all places (`users.rs`).
+//! No place is reserved then. A new connection replaces an anonymous one, or else one of this user, even if it is in use.
+//!
 //! An address means the network of one customer: an IPv4 address, or a 64-bit network of IPv6. The open connections
 //! bound the memory: idle addresses are dropped once they could send again at full rate.
 
@@ -21,6 +24,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::connection::account::AddressMemory;
 use crate::connection::activity::Activity;
+use crate::connection::users::{ConnectionId, Users};
 
 /// Number of addresses in the rate limiter beyond which idle ones are dropped.
 const REMEMBERED_MAX: usize = 10_000;
@@ -67,6 +71,10 @@ struct Open {
     of: HashMap<IpAddr, OfAddress>,
     /// The addresses by the number of their connections.
     by_count: BTreeSet<(usize, IpAddr)>,
+    /// It has its own lock, which requests take without the lock of `Open`.
+    users: Arc<Mutex<Users>>,
+    /// Start of the next search for an idle connection of the dominant user.
+    next_look: Option<ConnectionId>,
     /// The number of the next connection.
     next: u64,
 }
@@ -112,8 +120,9 @@ impl Admission {
     /// Allows `connections_max` connections in total, and `per_address_max` from one address. `rate` is the number of
     /// requests per second for one address; it is also the burst.
     pub(crate) fn new(connections_max: usize, per_address_max: usize, rate: Option<NonZeroU32>) -> Self {
+        let users = Arc::new(Mutex::new(Users::new(connections_max)));
         let addresses = Addresses {
-            open: Mutex::default(),
+            open: Mutex::new(Open { users, ..Open::default() }),
             connections_max: per_address_max,
             rates: rate.map(|rate| RateLimiter::keyed(Quota::per_second(rate))),
             warnings: RateLimiter::direct(Quota::with_period(WARNING_INTERVAL).expect("some time")),
@@ -142,6 +151,9 @@ impl Admission {
         let (count, free) = (open.count(network), self.slots.available_permits());
         let full = if count >= self.addresses.connections_max {
             Some((Full::Address, open.close_one_of(network)))
+        } else if open.users.lock().of_dominant().is_some() {
+            // Without a reserve, anonymous clients cannot close one connection of the user for each reserved place.
+            (free == 0).then(|| (Full::Everywhere, open.close_one_by_user()))
         } else if free == 0 || (free <= self.reserved && count > 0) {
             Some((Full::Everywhere, open.close_one(count)))
         } else {
@@ -149,15 +161,14 @@ impl Admission {
         };
         if let Some((full, has_closed_one)) = full {
             if self.addresses.warnings.check().is_ok() {
-                let done = if has_closed_one { "closed an unused one for a new one" } else { "refused a connection" };
+                let done = if has_closed_one { "closed another one for a new one" } else { "refused a connection" };
                 tracing::warn!(address = %network, limit = ?full, "connection limit reached: {done}");
             }
             if !has_closed_one {
                 return Err(full);
             }
         }
-        let activity = Activity::default();
-        let (number, memory) = open.add(network, activity.clone());
+        let (number, activity, memory) = open.add(network);
         let slot = Arc::clone(&self.slots).try_acquire_owned().ok();
         Ok(Admitted { addresses: Arc::clone(&self.addresses), network, number, activity, memory, slot })
     }
@@ -168,24 +179,24 @@ impl Open {
         self.of.get(&address).map_or(0, |of| of.connections.len())
     }
 
-    /// Adds a connection. Returns its number, and the memory limits of its address.
-    fn add(&mut self, address: IpAddr, activity: Activity) -> (u64, AddressMemory) {
+    /// Adds a connection. Returns its number, its activity, and the memory limits of its address.
+    fn add(&mut self, address: IpAddr) -> (u64, Activity, AddressMemory) {
         let number = self.next;
+        let activity = Activity::listed_in(&self.users, (number, address));
         self.next += 1;
         let of = self.of.entry(address).or_default();
         self.by_count.remove(&(of.connections.len(), address));
-        of.connections.insert(number, activity);
+        of.connections.insert(number, activity.clone());
         self.by_count.insert((of.connections.len(), address));
-        (number, of.memory.clone())
+        (number, activity, of.memory.clone())
     }
 
     /// Removes a connection. One that was closed for another is gone already.
     fn remove(&mut self, address: IpAddr, number: u64) {
         let Some(of) = self.of.get_mut(&address) else { return };
         let count = of.connections.len();
-        if of.connections.remove(&number).is_none() {
-            return;
-        }
+        let Some(activity) = of.connections.remove(&number) else { return };
+        activity.unlist();
         self.by_count.remove(&(count, address));
         if count == 1 {
             self.of.remove(&address);
@@ -200,6 +211,40 @@ impl Open {
         let largest = self.by_count.iter().rev().take_while(|(of_it, _)| *of_it >= count);
         let largest: Vec<IpAddr> = largest.take(ADDRESSES_MAX).map(|(_, address)| *address).collect();
         largest.into_iter().any(|address| self.close_one_of(address))
+    }
+
+    /// Closes an anonymous connection, or else one of the dominant user. Returns whether it closed one.
+    fn close_one_by_user(&mut self) -> bool {
+        let Some(id) = self.least_by_user() else { return false };
+        if let Some(activity) = self.activity(id) {
+            activity.close();
+        }
+        self.remove(id.1, id.0);
+        true
+    }
+
+    /// Chooses an anonymous connection, or else an idle one of the dominant user, or else the newest one of this user.
+    /// So the old streams of the user stay, also if its clients connect again and again.
+    fn least_by_user(&mut self) -> Option<ConnectionId> {
+        let users = self.users.lock();
+        if let Some(anonymous) = self.least_of(users.anonymous.iter().take(LOOKED_AT_MAX)) {
+            return Some(anonymous);
+        }
+        let all = users.of_dominant()?;
+        let start = self.next_look.or_else(|| all.first().copied())?;
+        let mut next = all.range(start..).chain(all.range(..start));
+        let idle = self.least_of(next.by_ref().take(LOOKED_AT_MAX));
+        self.next_look = next.next().copied();
+        idle.or_else(|| all.last().copied())
+    }
+
+    /// The connection with the lowest priority; `None` if all are in use.
+    fn least_of<'a>(&self, ids: impl Iterator<Item = &'a ConnectionId>) -> Option<ConnectionId> {
+        ids.filter_map(|id| Some((self.activity(*id)?.priority()?, *id))).min().map(|(_, id)| id)
+    }
+
+    fn activity(&self, (number, address): ConnectionId) -> Option<&Activity> {
+        self.of.get(&address)?.connections.get(&number)
     }
 
     /// Closes a connection of this address. Returns whether it closed one.
@@ -283,6 +328,7 @@ mod tests {
     use tokio::task::JoinHandle;
 
     use super::*;
+    use crate::connection::activity::ActiveRequest;
 
     fn address(text: &str) -> IpAddr {
         text.parse().expect("an address")
@@ -368,6 +414,67 @@ mod tests {
         let (_, more) = open(&admission, "10.0.0.1").await;
         assert!(was_closed(greedy.remove(0)).await, "its own");
         assert!([only, second, more].iter().chain(&greedy).all(|task| !task.is_finished()));
+    }
+
+    /// Opens connections from one address each. Each has requests of all `users`, and one request is in progress.
+    async fn streams(admission: &Admission, count: usize, users: &[&str]) -> Vec<(ActiveRequest, JoinHandle<()>)> {
+        let mut streams = Vec::new();
+        for host in 0..count {
+            let (activity, task) = open(admission, &format!("10.1.0.{host}")).await;
+            for user in users {
+                activity.know_as(user);
+            }
+            streams.push((activity.begin(), task));
+        }
+        streams
+    }
+
+    #[tokio::test]
+    async fn one_user_cannot_keep_others_out() {
+        let admission = Admission::new(16, usize::MAX, None);
+        let (resting, rests) = open(&admission, "10.0.0.2").await;
+        resting.know_as("victim");
+        let mut greedy = streams(&admission, 15, &["greedy", "greedy"]).await;
+        let (request, idle) = greedy.remove(3);
+        drop(request);
+        for next in [idle, greedy.pop().expect("the newest").1] {
+            open(&admission, "10.0.0.2").await.0.know_as("victim");
+            assert!(next.is_finished());
+        }
+        assert!(!rests.is_finished() && greedy.iter().all(|(_, task)| !task.is_finished()));
+    }
+
+    #[tokio::test]
+    async fn an_anonymous_flood_takes_one_place_of_the_only_user() {
+        let admission = Admission::new(200, usize::MAX, None);
+        let held = streams(&admission, 200, &["only"]).await;
+        for host in 0..50 {
+            // The first stays open and the second ends. The third has an address that has connections.
+            open(&admission, &format!("10.0.0.{host}")).await;
+            drop(admission.admit(address("10.2.0.1")).await.expect("room"));
+            open(&admission, "10.1.0.0").await;
+        }
+        assert_eq!(held.iter().filter(|(_, task)| task.is_finished()).count(), 1);
+    }
+
+    #[tokio::test]
+    async fn streams_of_root_and_of_shared_connections_stay() {
+        for users in [&["root"][..], &["greedy", "other", "greedy"]] {
+            let admission = Admission::new(16, usize::MAX, None);
+            let _held = streams(&admission, 16, users).await;
+            assert_eq!(admission.admit(address("10.0.0.2")).await.expect_err("all are in use"), Full::Everywhere);
+        }
+    }
+
+    #[tokio::test]
+    async fn a_connection_that_ended_does_not_count_for_its_user() {
+        let admission = Admission::new(1, 1, None);
+        let early = admission.admit(address("10.0.0.1")).await.expect("room");
+        early.activity.know_as("user");
+        drop(early);
+        let late = admission.admit(address("10.0.0.1")).await.expect("room").activity.clone();
+        late.know_as("user");
+        assert!(admission.addresses.open.lock().users.lock().of_dominant().is_none());
     }
 
     #[tokio::test]

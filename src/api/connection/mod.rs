@@ -15,6 +15,7 @@ pub(crate) mod request_memory;
 pub(crate) mod response_memory;
 mod settings_limit;
 pub(crate) mod unread_body;
+mod users;
 
 use std::io;
 use std::net::SocketAddr;

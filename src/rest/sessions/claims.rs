@@ -63,7 +63,7 @@ pub(crate) async fn claimed_resources(at: ReadAt<'_>, namespace: &Namespace, ses
         consume_budget().await;
         let found = if namespace.is_verbatim() {
             let record = record_of(at, key.clone()).await;
-            in_records.extend(record.keys.iter().cloned().map(Bytes::from));
+            in_records.extend(record.keys.iter().chain(&record.shared).cloned().map(Bytes::from));
             claimed_verbatim(&key, &record, session)
         } else {
             claim_of_key(namespace, &key).filter(|(_, of)| *of == session).map(|(resource, _)| resource)
@@ -83,5 +83,5 @@ async fn record_of(at: ReadAt<'_>, key: Bytes) -> ClaimRecord {
     let Some(kv) = at.key(key).await.ok().flatten() else { return ClaimRecord::default() };
     let record = ClaimRecord::of(&kv);
     // Other clients can rewrite the session's further keys below `_meta/`.
-    if recipes::lists_keys(&kv.key) { record } else { ClaimRecord { keys: Vec::new(), ..record } }
+    if recipes::lists_keys(&kv.key) { record } else { ClaimRecord { keys: Vec::new(), shared: None, ..record } }
 }

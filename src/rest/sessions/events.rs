@@ -10,16 +10,19 @@
 //! The known claims count for the user, as the keys that it follows. Above that limit, a stream with many claims ends.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::iter::once;
 use std::time::Duration;
 
 use axum::extract::State;
 use axum::http::{HeaderMap, Method};
 use axum::response::Response;
+use bytes::Bytes;
 use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use model::{KeyRange, Revision, Right};
 use node::{Claim, DisconnectGrace, MemoryReservation, SessionChange, SessionFact, SessionFeed};
+use recipes::ResourceKind;
 use recipes::names::{Namespace, SessionId};
 use serde::Serialize;
 use tokio::task::coop::consume_budget;
@@ -150,7 +153,7 @@ pub(crate) async fn follow(
         frames: VecDeque::new(),
     };
     events.set_interval();
-    events.read_claims(|_| true).await;
+    events.read_claims(|_, _| true).await;
     events.count_claims().map_err(Problem::of_read)?;
     let claims = events.claims.values().map(|known| known.claim.clone()).collect();
     events.frames = VecDeque::from([Frame::event("session", &SessionState { session, claims })]);
@@ -180,11 +183,35 @@ struct SessionEvents {
 }
 
 /// A claim whose state the client has.
-#[derive(Clone)]
 struct KnownClaim {
     claim: SessionClaim,
     /// Token of the claim, even while it waits.
     token: Revision,
+    /// Its record and its places, if the record is a separate key. The claim needs all of them, and they can lie outside the resource's prefix.
+    keys: Vec<Bytes>,
+}
+
+impl KnownClaim {
+    fn of(resource: &Resource, claim: &Claim) -> Self {
+        let keys = if matches!(resource.kind, ResourceKind::LockSets | ResourceKind::RwLocks) {
+            once(claim.record.clone()).chain(claim.places.iter().map(|place| place.key(claim.lease))).collect()
+        } else {
+            Vec::new()
+        };
+        Self { claim: SessionClaim::of(resource, claim), token: claim.token, keys }
+    }
+
+    /// Estimates its memory.
+    fn bytes(&self) -> usize {
+        let keys: usize = self.keys.iter().map(|key| size_of::<Bytes>() + key.len()).sum();
+        CLAIM_BYTES + 4 * self.claim.resource.len() + keys
+    }
+
+    /// Whether the notice says that another client broke this claim. That client can name one lock of a set, which has the set's token.
+    fn is_broken_by(&self, notice: &Notice) -> bool {
+        let may_be_named = notice.resource == self.claim.resource || !self.keys.is_empty();
+        notice.kind == NoticeKind::Broken && notice.token == self.token.get() && may_be_named
+    }
 }
 
 /// A reason to read claims again.
@@ -227,7 +254,7 @@ impl Source for SessionEvents {
 impl SessionEvents {
     async fn handle(&mut self, trigger: Trigger) {
         match trigger {
-            Trigger::Decided(resource) => self.read_claims(|other| *other == resource).await,
+            Trigger::Decided(resource) => self.read_claims(|other, _| *other == resource).await,
             Trigger::Unfollowed => self.stop(),
             Trigger::Fact(Some(SessionFact::Changed(change))) => self.handle_change(&change).await,
             Trigger::Fact(Some(SessionFact::Shortened { remaining })) => self.renew_once(remaining).await,
@@ -241,7 +268,7 @@ impl SessionEvents {
 
     /// Counts the memory of the known claims for the user. Above the user's limit, the stream ends.
     fn count_claims(&mut self) -> Result<(), node::Error> {
-        let bytes = self.claims.keys().map(|path| CLAIM_BYTES + 4 * path.len()).sum();
+        let bytes = self.claims.values().map(KnownClaim::bytes).sum();
         self.memory = None;
         self.memory = self.rest.count_kept(&self.caller, bytes).inspect_err(|_| {
             self.stop();
@@ -277,7 +304,7 @@ impl SessionEvents {
                 if self.has_ended() {
                     return self.end();
                 }
-                self.read_claims(|_| true).await;
+                self.read_claims(|_, _| true).await;
             }
             Err(_stopped) => self.stop(),
         }
@@ -306,7 +333,10 @@ impl SessionEvents {
         {
             self.frames.push_back(Frame::event("revoke-requested", &RevokeRequested { resource, reason }));
         }
-        self.read_claims(|resource| change.touches(&resource.prefix())).await;
+        self.read_claims(|resource, known| {
+            change.touches(&resource.prefix()) || known.keys.iter().any(|key| change.touches(key))
+        })
+        .await;
     }
 
     /// Whether the client may still use the session. Since the stream opened, the session may have got claims beyond the client's rights.
@@ -319,9 +349,9 @@ impl SessionEvents {
         !self.rest.handle.leases().exists_for(&self.caller, self.id.lease())
     }
 
-    /// Reads new claims, and known claims on resources for which `is_touched` is true. Checks that the other claims still exist. Sends all
+    /// Reads new claims, and known claims for which `is_touched` is true. Checks that the other claims still exist. Sends all
     /// differences.
-    async fn read_claims(&mut self, is_touched: impl Fn(&Resource) -> bool) {
+    async fn read_claims(&mut self, is_touched: impl Fn(&Resource, &KnownClaim) -> bool) {
         let _turn = self.rest.rendering.turn_to_read(&self.caller).await;
         // The end of a session has an event of its own.
         if self.has_ended() {
@@ -330,21 +360,25 @@ impl SessionEvents {
         let mut before = std::mem::take(&mut self.claims);
         for resource in claimed_resources(self.rest.latest(&self.caller), &self.namespace, self.id).await {
             consume_budget().await;
-            let known = before.remove(&resource.url());
+            let mut known = before.remove(&resource.url());
             if known.is_none() && before.len() + self.claims.len() >= CLAIMS_MAX {
                 continue;
             }
-            if let Some(known) = known.as_ref().filter(|_| !is_touched(&resource)) {
-                self.claims.insert(resource.url(), known.clone());
+            if let Some(known) = known.take_if(|known| !is_touched(&resource, known)) {
+                self.claims.insert(resource.url(), known);
                 continue;
             }
-            let found =
-                self.rest.handle.locks().known_claim_of(&self.caller, &resource.claimable(), self.id.lease()).await;
+            let (claimable, lease) = (resource.claimable(), self.id.lease());
+            let mut found = self.rest.handle.locks().known_claim_of(&self.caller, &claimable, lease).await;
+            // An upgrade can replace a reader's key during the read. That happens at most once to a claim.
+            if known.is_some() && resource.kind == ResourceKind::RwLocks && matches!(found, Ok(None)) {
+                found = self.rest.handle.locks().known_claim_of(&self.caller, &claimable, lease).await;
+            }
             match (known, found) {
                 (known, Ok(Some(claim))) => self.update_claim(resource, known, claim),
                 (Some(known), Ok(None)) => self.remove_claim(known).await,
-                // The next change reads it again.
-                (Some(known), Err(_)) => _ = self.claims.insert(resource.url(), known),
+                // The stream could miss a loss, so the client must connect again.
+                (Some(_), Err(_)) => self.stop(),
                 (None, Ok(None) | Err(_)) => {}
             }
         }
@@ -354,7 +388,7 @@ impl SessionEvents {
     }
 
     fn update_claim(&mut self, resource: Resource, known: Option<KnownClaim>, claim: Claim) {
-        let now = KnownClaim { claim: SessionClaim::of(&resource, &claim), token: claim.token };
+        let now = KnownClaim::of(&resource, &claim);
         if known.as_ref().is_none_or(|known| known.claim != now.claim) {
             self.frames.push_back(Frame::event(if claim.is_held() { "granted" } else { "queued" }, &now.claim));
         }
@@ -371,12 +405,12 @@ impl SessionEvents {
     }
 
     /// Sends the end of a claim of a living session. If another client broke the claim, the session has a notice.
-    async fn remove_claim(&mut self, KnownClaim { claim, token }: KnownClaim) {
+    async fn remove_claim(&mut self, known: KnownClaim) {
         let (reason, detail) = match Notice::find(&self.rest, &self.namespace, self.id).await {
-            Some(notice) if notice.is_breaking(&claim.resource, token) => (LossReason::Broken, notice.reason),
+            Some(notice) if known.is_broken_by(&notice) => (LossReason::Broken, notice.reason),
             Some(_) | None => (LossReason::Released, None),
         };
-        self.push_lost(claim, reason, detail);
+        self.push_lost(known.claim, reason, detail);
     }
 
     fn push_lost(&mut self, claim: SessionClaim, reason: LossReason, detail: Option<String>) {

@@ -17,7 +17,7 @@ use crate::request::query::Query;
 use crate::request::range::after;
 use crate::request::reply::reply;
 use crate::sessions::Session;
-use crate::sessions::record::{SessionRecord, lifetimes, remaining};
+use crate::sessions::record::{SessionRecord, confirmed_lifetimes, remaining};
 use crate::state::Rest;
 
 /// Maximum number of ids in one request.
@@ -76,7 +76,7 @@ async fn show_some(rest: &Rest, caller: &Identity, namespace: &Namespace, ids: &
     let (auth, records) = (rest.handle.auth(), KeyRange::prefix(namespace.session_records()));
     auth.with_catch_up(caller, || auth.permit_read(caller, &records)).await.map_err(Problem::of_read)?;
     let leases: Vec<LeaseId> = ids.iter().map(|id| id.lease()).collect();
-    let lifetimes = lifetimes(rest, &leases).await;
+    let lifetimes = confirmed_lifetimes(rest, &leases).await;
     let revision = rest.handle.revision();
     let mut items = Vec::new();
     for (at, id) in ids.into_iter().enumerate() {

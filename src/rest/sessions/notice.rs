@@ -1,7 +1,7 @@
 //! Notices to a session about its claims. A notice is a key on the session's lease, one for each session and namespace. The session's streams follow
 //! it, and it ends with the session.
 
-use model::{Identity, Revision};
+use model::Identity;
 use recipes::RecordBound;
 use recipes::names::{Namespace, SessionId};
 use serde::{Deserialize, Serialize};
@@ -52,10 +52,5 @@ impl Notice {
         let kv = rest.latest(&Identity::cluster()).key(namespace.notice_key(session)).await.ok()??;
         // Any writer of the namespace can write this key without the lease.
         Self::read(&kv.value).filter(|_| kv.lease == session.lease())
-    }
-
-    /// Whether it is about the breaking of this claim.
-    pub(crate) fn is_breaking(&self, resource: &str, token: Revision) -> bool {
-        self.kind == NoticeKind::Broken && self.token == token.get() && self.resource == resource
     }
 }

@@ -104,8 +104,14 @@ pub(crate) async fn expires_in(rest: &Rest, lease: LeaseId) -> Option<Span> {
 }
 
 /// Lifetimes of sessions from the leader, in the order of `leases`, if it answers in time; `None` for ended sessions.
-pub(crate) async fn lifetimes(rest: &Rest, leases: &[LeaseId]) -> Option<Vec<Option<LeaseLife>>> {
+async fn lifetimes(rest: &Rest, leases: &[LeaseId]) -> Option<Vec<Option<LeaseLife>>> {
     timeout(LIFE_DEADLINE, rest.handle.leases().lives(leases)).await.ok()?.ok()
+}
+
+/// Returns [`lifetimes`] after this member has caught up. A member that is behind may know an id as an earlier session of another client.
+pub(crate) async fn confirmed_lifetimes(rest: &Rest, leases: &[LeaseId]) -> Option<Vec<Option<LeaseLife>>> {
+    let lifetimes = lifetimes(rest, leases).await?;
+    timeout(LIFE_DEADLINE, rest.handle.confirm_reads()).await.ok()?.ok().map(|_| lifetimes)
 }
 
 /// Remaining lifetime of a session.

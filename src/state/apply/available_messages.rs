@@ -49,6 +49,12 @@ impl AvailableMessages {
         Self { indexes: PrefixMap::new(), by_holds: PrefixMap::new(), discarded: Discarded::new() }
     }
 
+    /// Prepares for a change with so many events.
+    pub(super) const fn begin_change(&mut self, events: usize) {
+        self.indexes.begin_change(events);
+        self.by_holds.begin_change(events);
+    }
+
     /// The keys below `messages` without a key of the same name below `holds`, if there is an index of them. Also returns the
     /// amount of data below both.
     pub(crate) fn get(&self, messages: &[u8], holds: &[u8]) -> Option<(&Queue, DataSize)> {

@@ -19,7 +19,7 @@ use crate::apply::recipe_ledger::BatchLedger;
 use crate::apply::write_batch::{Granted, WriteBatch, Written};
 use crate::apply::{expiry, txn};
 use crate::facts::alarm::{self, Alarms};
-use crate::facts::lease::refuse_notice;
+use crate::facts::lease::refuse_forgery;
 use crate::facts::permission::{Caller, permit};
 use crate::facts::{cluster_note, downgrade};
 use crate::layers::ReadView;
@@ -208,10 +208,8 @@ impl Machine {
             command(batch, is_limited)
         })?;
         if is_limited {
-            written.events.iter().try_for_each(|event| refuse_notice(&event.kv.key, event.kv.lease))?;
-            let leases = self.shared.leases.read();
-            leases.permit_rewrites(&written.events, identity, rights)?;
-            leases.admit(&written.events)?;
+            written.events.iter().try_for_each(|event| refuse_forgery(&event.kv.key, event.kv.lease))?;
+            self.shared.leases.read().admit(&written.events)?;
         }
         self.shared.tenants.read().admit(&written.events)?;
         self.take_in(group, written)?;
@@ -332,9 +330,8 @@ impl Machine {
             change.events.iter().for_each(|event| tenants.follow(event));
         }
         let (mut live, mut superseded) = (0, 0);
+        self.queues.follow_change(&change.events, group.now_ms);
         for event in &*change.events {
-            self.queues.follow(event, group.now_ms);
-            self.queues.messages.follow(event);
             live += if event.kind == EventKind::Put { size(&event.kv) } else { 0 };
             superseded += event.previous.as_ref().map_or(0, size);
         }

@@ -11,15 +11,24 @@ const NESTED_MAX: usize = if cfg!(test) { 1 } else { 4 };
 /// Maximum number of entries at which the search for those of one key looks.
 const STEPS_MAX: usize = if cfg!(test) { 4 } else { 64 };
 
+/// Number of events from which a change updates only the innermost entry of each key, and searches with a quarter of the steps.
+const LARGE_CHANGE_EVENTS: usize = 10_000;
+
 /// A map from prefixes to data that can be rebuilt from the keys.
 #[derive(Debug)]
 pub(super) struct PrefixMap<T> {
     entries: BTreeMap<Bytes, T>,
+    is_change_large: bool,
 }
 
 impl<T> PrefixMap<T> {
     pub(super) const fn new() -> Self {
-        Self { entries: BTreeMap::new() }
+        Self { entries: BTreeMap::new(), is_change_large: false }
+    }
+
+    /// Sets the maxima of [`Self::visit`] for a change with so many events.
+    pub(super) const fn begin_change(&mut self, events: usize) {
+        self.is_change_large = events >= LARGE_CHANGE_EVENTS;
     }
 
     pub(super) fn len(&self) -> usize {
@@ -62,6 +71,7 @@ impl<T> PrefixMap<T> {
     /// Clients choose the prefixes, and could make each write update thousands of entries. So entries beyond the maxima
     /// are removed instead, and returned.
     pub(super) fn visit(&mut self, key: &[u8], mut visit: impl FnMut(&Bytes, &mut T)) -> Vec<(Bytes, T)> {
+        let (nested_max, steps_max) = if self.is_change_large { (1, STEPS_MAX / 4) } else { (NESTED_MAX, STEPS_MAX) };
         let (mut bound, mut steps, mut nested, mut removed) = (Bound::Included(key), 0, 0, Vec::new());
         while let Some((prefix, data)) = self.entries.range_mut::<[u8], _>((Bound::Unbounded, bound)).next_back() {
             let common = prefix.iter().zip(key).take_while(|(a, b)| a == b).count();
@@ -69,7 +79,7 @@ impl<T> PrefixMap<T> {
             bound = if is_met { Bound::Excluded(&key[..common]) } else { Bound::Included(&key[..common]) };
             steps += 1;
             nested += usize::from(is_met);
-            if steps > STEPS_MAX || (is_met && nested > NESTED_MAX) {
+            if steps > steps_max || (is_met && nested > nested_max) {
                 let prefix = prefix.clone();
                 removed.extend(self.entries.remove_entry(&prefix));
             } else if is_met {
@@ -77,5 +87,21 @@ impl<T> PrefixMap<T> {
             }
         }
         removed
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_large_change_removes_entries_that_make_its_search_long() {
+        let mut map = PrefixMap::new();
+        for prefix in [&b"a0"[..], b"aa0", b"aaa0"] {
+            map.insert(prefix, ());
+        }
+        assert_eq!(map.visit(b"aaaa", |_, ()| {}).len(), 0);
+        map.begin_change(LARGE_CHANGE_EVENTS);
+        assert_eq!(map.visit(b"aaaa", |_, ()| {}).len(), 2);
     }
 }

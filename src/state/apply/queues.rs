@@ -99,8 +99,20 @@ impl Queues {
         if fits(size) { Ok(available) } else { Err(Rejection::RequestTooLarge.into()) }
     }
 
+    /// Updates all indexes by the events of a command that was proposed at `now_ms`.
+    pub(crate) fn follow_change(&mut self, events: &[Event], now_ms: u64) {
+        self.by_prefix.begin_change(events.len());
+        self.messages.begin_change(events.len());
+        for event in events {
+            self.follow(event, now_ms);
+            self.messages.follow(event);
+        }
+        // The next command builds its queues with the usual maxima.
+        self.by_prefix.begin_change(0);
+    }
+
     /// Updates the queues by an event of a command that was proposed at `now_ms`.
-    pub(crate) fn follow(&mut self, event: &Event, now_ms: u64) {
+    fn follow(&mut self, event: &Event, now_ms: u64) {
         self.discarded.free(FREED_BY_EVENT);
         if self.by_prefix.is_empty() {
             return;

@@ -110,6 +110,11 @@ pub(crate) fn refuse_notice(key: &[u8], lease: LeaseId) -> Result<(), Rejection>
     if lease.is_some() && notified_session(key, lease).is_some() { Err(Rejection::PermissionDenied) } else { Ok(()) }
 }
 
+/// Refuses a put of a notice or of a claim's separate record, for users other than root. The record names keys that a release deletes.
+pub(crate) fn refuse_forgery(key: &[u8], lease: LeaseId) -> Result<(), Rejection> {
+    if lease.is_some() && lists_keys(key) { Err(Rejection::PermissionDenied) } else { refuse_notice(key, lease) }
+}
+
 fn namespace(key: &[u8]) -> Option<&[u8]> {
     namespace_of(key).map(|(name, _)| name)
 }
@@ -280,18 +285,6 @@ impl LeaseTable {
             lease_with_record(before).map_or(Ok(()), |lease| lease.permit(before, identity, rights))?;
         }
         Ok(())
-    }
-
-    /// Checks the puts that rewrite the separate record of a claim on its lease. The record names other keys of that lease.
-    pub(crate) fn permit_rewrites(
-        &self,
-        events: &[Event],
-        identity: &Identity,
-        rights: &Rights,
-    ) -> Result<(), Rejection> {
-        let records = events.iter().filter(|Event { kv, .. }| kv.lease.is_some() && lists_keys(&kv.key));
-        let leases: BTreeSet<LeaseId> = records.map(|event| event.kv.lease).collect();
-        leases.into_iter().try_for_each(|id| self.permit(id, identity, rights))
     }
 
     /// Checks the events that make a session span several namespaces. The writers of the session's namespace cannot close such a

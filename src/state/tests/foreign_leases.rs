@@ -97,19 +97,36 @@ fn a_large_delete_shares_its_limit_with_the_lease_that_it_ends() {
 }
 
 #[test]
-fn only_a_client_with_the_right_to_its_lease_rewrites_the_record_of_a_claim() {
+fn no_user_rewrites_the_record_of_a_claim() {
     let (mut rig, owner) = (secured(), subject("owner", &READ_WRITE, "/a/"));
     run(&mut rig, &owner, grant(1)).unwrap();
     run(&mut rig, &owner, put_leased("/a/locks/orders/1", 1)).unwrap();
     for folder in ["/a/_meta/rw-locks/pub/", "/a/_meta/lock-sets/pub/"] {
         let (record, guest) = (format!("{folder}1"), subject("guest", &READ_WRITE, folder));
-        run(&mut rig, &owner, put_leased(&record, 1)).unwrap();
+        run(&mut rig, &Identity::cluster(), put_leased(&record, 1)).unwrap();
         let (term, forged) = (rig.reader().revision(), r#"{"keys":["/a/locks/orders/1"]}"#);
         let proclaim = Proclaim { prefix: bytes(folder), term, value: bytes(forged), about: None };
         run(&mut rig, &guest, Command::Recipe(recipes::Command::Proclaim(proclaim).encode())).unwrap();
         assert_eq!(rig.reader().revision(), term, "the record is no candidacy");
         let rewrite = || Command::Put(PutRequest { ignore_lease: true, ..put_request(&record, forged) });
-        assert_eq!(run(&mut rig, &guest, rewrite()), Err(Rejection::PermissionDenied));
-        run(&mut rig, &owner, rewrite()).unwrap();
+        for user in [&guest, &owner] {
+            assert_eq!(run(&mut rig, user, rewrite()), Err(Rejection::PermissionDenied));
+        }
     }
+}
+
+#[test]
+fn the_right_to_take_part_replaces_no_key_of_another_lease() {
+    let (mut rig, owner) = (secured(), subject("owner", &READ_WRITE, "/a/"));
+    let guest = subject("guest", &[Right::Read, Right::TakePart], "/a/");
+    run(&mut rig, &owner, grant(1)).unwrap();
+    run(&mut rig, &owner, put_leased("/a/groups/taken/db", 1)).unwrap();
+    run(&mut rig, &guest, grant(0xdb)).unwrap();
+    let join = |prefix| {
+        let session = Session::Existing(LeaseId::new(0xdb));
+        let join = recipes::sync::Join { prefix: bytes(prefix), session, value: bytes("mine") };
+        Command::Recipe(recipes::Command::from(join).encode())
+    };
+    assert_eq!(run(&mut rig, &guest, join("/a/groups/taken/")), Err(Rejection::PermissionDenied));
+    run(&mut rig, &guest, join("/a/groups/free/")).unwrap();
 }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use http::Method;
+use model::{DeleteRequest, Identity, KeyRange};
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
@@ -124,6 +125,74 @@ async fn a_session_stream_has_the_claims_of_the_namespace_of_etcds_prefixes() {
     }
     let shown = client.get(&format!("/v1/ns/-/sessions/{mine}")).await.expect(200);
     assert_eq!(shown["claims"].as_array().expect("a list").len(), 3, "{shown}");
+    member.stop().await;
+}
+
+async fn delete_key(member: &Member, key: String) {
+    let delete = DeleteRequest { range: KeyRange::Single(key.into()), prev_kv: false };
+    member.handle().delete(Identity::cluster(), delete).await.expect("a deletion");
+}
+
+/// Without the event, the holder would continue while the next client holds the lock.
+#[tokio::test]
+async fn a_lock_set_is_lost_once_with_any_of_its_locks() {
+    let member = Member::start().await;
+    let client = member.client;
+    for (base, folder) in [("/v1", "/default/locks/"), ("/v1/ns/-", "")] {
+        let open =
+            async || client.post(&format!("{base}/sessions"), r#"{"ttl":"60s"}"#).await.expect(201)["id"].clone();
+        let (mine, other) = (open().await, open().await);
+        let [mine, other] = [&mine, &other].map(|id| id.as_str().expect("a text"));
+        client.put(&format!("{base}/locks/busy/claims/{other}"), "").await.expect(201);
+        let mut events = client.events(Method::GET, &format!("{base}/sessions/{mine}/events"), &[]).await;
+        events.expect("session").await;
+        let set = format!("{base}/lock-sets/both");
+        for (second, status, event) in [("free", 201, "granted"), ("busy", 202, "queued")] {
+            for (lock, reason) in [("a", "broken"), (second, "broken"), (second, "released")] {
+                let body = json!({"locks": ["a", second], "keep_place": true}).to_string();
+                client.put(&format!("{set}/claims/{mine}"), &body).await.expect(status);
+                // A second `lost` of the last round would come first.
+                assert_eq!(events.expect(event).await.data["resource"], set);
+                if reason == "broken" {
+                    client.delete(&format!("{base}/locks/{lock}/claims/{mine}?force=true")).await.expect(204);
+                } else {
+                    delete_key(&member, format!("{folder}{lock}/{mine}")).await;
+                }
+                let lost = events.expect("lost").await.data;
+                assert_eq!((&lost["resource"], &lost["reason"]), (&set.as_str().into(), &reason.into()));
+                client.delete(&format!("{set}/claims/{mine}")).await.expect(204);
+            }
+        }
+    }
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn a_read_write_lock_is_lost_with_any_of_its_keys_and_not_with_its_mode() {
+    let member = Member::start().await;
+    let client = member.client;
+    for (base, folder) in [("/v1", "/default/_meta/rw-locks/file"), ("/v1/ns/-", "file/write")] {
+        let opened = client.post(&format!("{base}/sessions"), r#"{"ttl":"60s"}"#).await.expect(201);
+        let mine = opened["id"].as_str().expect("a text");
+        let mut events = client.events(Method::GET, &format!("{base}/sessions/{mine}/events"), &[]).await;
+        events.expect("session").await;
+        let lock = format!("{base}/rw-locks/file");
+        let claim = format!("{lock}/claims/{mine}");
+        client.put(&claim, r#"{"mode":"shared"}"#).await.expect(201);
+        events.expect("granted").await;
+        for (step, mode) in ["exclusive", "shared", "exclusive"].into_iter().enumerate() {
+            let body = json!({"mode": mode}).to_string();
+            client.call(Method::PATCH, &claim, &[("content-type", "application/json")], body).await.expect(200);
+            if step == 0 {
+                assert_eq!(events.expect("granted").await.data["resource"], lock, "the reader gets a new token");
+            }
+            let next = format!("{base}/locks/step{step}");
+            client.put(&format!("{next}/claims/{mine}"), "").await.expect(201);
+            assert_eq!(events.expect("granted").await.data["resource"], next);
+        }
+        delete_key(&member, format!("{folder}/{mine}")).await;
+        assert_eq!(events.expect("lost").await.data["resource"], lock);
+    }
     member.stop().await;
 }
 
