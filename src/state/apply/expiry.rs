@@ -45,8 +45,8 @@ const LARGE_WRITE_WEIGHT: i64 = DataSize::USER_KIB_MAX / 10;
 /// [Weight](DataSize::weight) of the lines that the end of a lease examines, from which they make that end long.
 const LONG_LINES_WEIGHT: i64 = LINE_WEIGHT_MAX / 25;
 
-/// Maximum [weight](DataSize::weight) of all lines that the end of a session examines.
-const EXAMINED_WEIGHT_MAX: i64 = LINE_WEIGHT_MAX / 2;
+/// Maximum [weight](DataSize::weight) of an expired session and all lines that its end examines.
+const EXAMINED_WEIGHT_MAX: i64 = LINE_WEIGHT_MAX / 4;
 
 /// [Weight](DataSize::weight) of the search for a line. The end of a session examines at most 2,000 lines.
 const SEARCH_WEIGHT: i64 = EXAMINED_WEIGHT_MAX / 2000;
@@ -78,7 +78,8 @@ pub(crate) fn examines_long_lines(batch: &WriteBatch<'_>, lease: LeaseId, keys: 
 
 /// Deletes the keys of a lease.
 pub(crate) fn delete(batch: &mut WriteBatch<'_>, queues: &mut Queues, keys: &BTreeSet<Bytes>) -> Result<(), ReadError> {
-    let succession = succession(batch, queues, keys, CANDIDATES_WEIGHT_MAX)?;
+    let mut weight_left = CANDIDATES_WEIGHT_MAX;
+    let succession = succession(batch, queues, keys, &mut weight_left)?;
     delete_all(batch, keys, &succession)
 }
 
@@ -117,8 +118,8 @@ pub(crate) fn end_without_key(
     }
     let attached: Vec<_> = leases.iter().filter_map(|lease| batch.leases().read().keys(*lease)).collect();
     let spent = if is_limited { shared.unwrap_or(0).max((batch.spent() / LINE_COST) as i64) } else { 0 };
-    let candidates_max = CANDIDATES_WEIGHT_MAX - spent;
-    let succession = succession(batch, queues, attached.iter().flat_map(|keys| keys.iter()), candidates_max)?;
+    let mut weight_left = CANDIDATES_WEIGHT_MAX - spent;
+    let succession = succession(batch, queues, attached.iter().flat_map(|keys| keys.iter()), &mut weight_left)?;
     let mut size = DataSize::default();
     for (keys, lease) in attached.iter().zip(&leases) {
         let rest: Vec<&Bytes> = keys.iter().filter(|key| !batch.has_written(key)).collect();
@@ -143,17 +144,17 @@ fn succession<'k>(
     batch: &WriteBatch<'_>,
     queues: &mut Queues,
     keys: impl IntoIterator<Item = &'k Bytes>,
-    mut weight_left: i64,
+    weight_left: &mut i64,
 ) -> Result<Succession, Fault> {
     let mut succession = Succession::new();
     let elections = keys.into_iter().filter_map(|key| Some((key, sync::candidates_for(key)?)));
     for (leadership, folder) in elections.filter(|(key, _)| !batch.has_written(key)) {
-        let line = match (weight_left > 0).then(|| queues.get(batch, &folder, weight_left)) {
+        let line = match (*weight_left > 0).then(|| queues.get(batch, &folder, *weight_left)) {
             Some(Ok(line)) => line,
             Some(Err(ReadError::Rejected(_))) | None => break,
             Some(Err(ReadError::Fault(fault))) => return Err(fault),
         };
-        weight_left -= line.weight + ELECTION_WEIGHT.saturating_mul(1 + (folder.len() / SEARCH_BYTES) as i64);
+        *weight_left -= line.weight + ELECTION_WEIGHT.saturating_mul(1 + (folder.len() / SEARCH_BYTES) as i64);
         // The line has the keys before the command.
         let stays = |lease| {
             let key = contender_key(&folder, lease);
@@ -192,8 +193,11 @@ pub(crate) fn expire(
         keys.push(kv);
         Ok(())
     })?;
-    let staying = held(batch, queues, &delay, lease, &keys)?;
-    let succession = succession(batch, queues, attached, CANDIDATES_WEIGHT_MAX)?;
+    let for_lines = EXAMINED_WEIGHT_MAX - batch.leases().read().size(lease).weight();
+    let for_candidates = for_lines.min(CANDIDATES_WEIGHT_MAX);
+    let mut unused = for_candidates;
+    let succession = succession(batch, queues, attached, &mut unused)?;
+    let staying = held(batch, queues, &delay, lease, &keys, for_lines - for_candidates + unused)?;
     if staying.is_empty() {
         return keys.into_iter().try_for_each(|kv| end(batch, kv, &succession));
     }
@@ -233,6 +237,7 @@ fn held(
     delay: &LockDelay,
     lease: LeaseId,
     keys: &[KeyValue],
+    mut weight_left: i64,
 ) -> Result<BTreeSet<Bytes>, Fault> {
     let mut held = BTreeSet::new();
     let claims = keys.iter().filter_map(|KeyValue { key, .. }| Some((key, delay.line_of(key, lease)?)));
@@ -241,7 +246,6 @@ fn held(
         key_bytes += key.len();
         key_bytes <= DELAYED_KEY_BYTES_MAX
     });
-    let mut weight_left = EXAMINED_WEIGHT_MAX;
     for (key, line) in claims.take(DELAYED_LOCKS_MAX) {
         let (is_held, weight) = match (weight_left > 0).then(|| queues.get(batch, &line, weight_left)) {
             Some(Ok(line)) => (line.queue.head().is_some_and(|head| head.key == key), line.weight),

@@ -286,7 +286,7 @@ fn claims_in_lines_that_are_too_long_to_read_stay_for_the_lock_delay() {
     rig.apply([open(1, DELAYED), open(2, DELAYED)]);
     for lock in ["x", "y"] {
         rig.apply([claim(1, &[lock]), claim(2, &[lock])]);
-        crowd(&mut rig, lock, LINE_WEIGHT_MAX / 4);
+        crowd(&mut rig, lock, LINE_WEIGHT_MAX / 8);
     }
     rig.ok(expire(2, 99));
     assert_eq!(key(&rig, "/a/locks/x/2"), None, "it waited");
@@ -332,4 +332,13 @@ fn the_end_of_a_session_examines_the_lines_of_its_leaderships_and_of_its_delayed
         rig.apply([put(&format!("/a/priority-elections/e/candidates/other{number}"), "")]);
     }
     assert_eq!([1, 2, 3, 4].map(|lease| rig.reader().end_examines_long_lines(id(lease))), [true, false, true, false]);
+}
+
+#[test]
+fn the_expiry_of_a_large_session_examines_no_lines() {
+    let mut rig = Rig::in_memory();
+    rig.apply([open(1, DELAYED), open(2, DELAYED), claim(1, &["x"]), claim(2, &["x"])]);
+    rig.apply((0..LINE_WEIGHT_MAX / 4).map(|number| put_leased(&format!("/a/kv/{number}"), 2)));
+    rig.ok(expire(2, 99));
+    assert_eq!(key(&rig, "/a/locks/x/2").unwrap().lease, id(99), "the waiting claim counts as held");
 }
