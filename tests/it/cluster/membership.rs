@@ -141,11 +141,14 @@ async fn k30_a_learner_is_added_and_promoted_under_load() {
     let killed: Vec<usize> = (0..3).filter(|number| *number != leader).collect();
     run.cluster.members[killed[0]].kill();
     run.progress(50).await;
+    let majority_lost = run.now();
     run.cluster.members[killed[1]].kill();
     run.sleep(Duration::from_secs(2)).await;
     for number in killed {
         run.cluster.start_member(number);
     }
+    run.progress(1).await;
+    run.outage = run.now() - majority_lost;
     run.progress(30).await;
     run.finish().await;
 }

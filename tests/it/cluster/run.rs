@@ -19,6 +19,8 @@ pub(crate) struct Run {
     name: &'static str,
     /// The term at the beginning of the load.
     term: u64,
+    /// Time without a majority, in microseconds. The clocks of leases stop meanwhile, even if the leader keeps its term.
+    pub(crate) outage: Instant,
 }
 
 impl Run {
@@ -32,7 +34,7 @@ impl Run {
     pub(crate) async fn of(name: &'static str, cluster: Cluster) -> Self {
         let load = Load::start(cluster.client_urls(), 20_261_124);
         let term = term(&cluster).await;
-        let run = Self { cluster, load, name, term };
+        let run = Self { cluster, load, name, term, outage: 0 };
         run.progress(30).await;
         run
     }
@@ -84,13 +86,13 @@ impl Run {
     pub(crate) async fn finish(self) -> History {
         self.cluster.leader().await;
         self.progress(30).await;
-        let Self { cluster, load, name, term: first } = self;
+        let Self { cluster, load, name, term: first, outage } = self;
         let mut history = tokio::time::timeout(PATIENCE, load.finish()).await.unwrap_or_else(|_| {
             panic!("{name}: the clients did not end within {PATIENCE:?}\n{}", cluster.said());
         });
         cluster.agree().await;
         // A new leader extends leases. Other tests check by how much.
-        history.lease_slack = (term(&cluster).await == first).then_some(LEASE_SLACK);
+        history.lease_slack = (term(&cluster).await == first).then_some(LEASE_SLACK + outage);
         let violations = checker::check(&history);
         println!("{name}: {}", summary(&history));
         let said: Vec<String> = violations.iter().take(20).map(ToString::to_string).collect();
