@@ -11,8 +11,8 @@ use model::{KeyValue, namespace_of};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use crate::RecordBound;
 use crate::stored_json::number_after;
-use crate::{RecordBound, ResourceKind};
 
 /// Maximum number of places of one claim.
 pub const PLACES_MAX: usize = 64;
@@ -111,13 +111,6 @@ impl ClaimRecord {
     pub(crate) fn first_hold(name: &str) -> Vec<String> {
         if name.is_empty() { Vec::new() } else { vec![name.to_owned()] }
     }
-}
-
-/// Whether a key is in a folder for separate records. A release deletes the keys that such a record lists. So only the recipes of
-/// claims and root write it on a lease.
-#[must_use]
-pub fn lists_keys(key: &[u8]) -> bool {
-    [ResourceKind::RwLocks, ResourceKind::LockSets].iter().any(|kind| kind.has_metadata_at(key))
 }
 
 /// Number of permits that a claim with this value takes; one, unless it names a number.
