@@ -164,7 +164,7 @@ impl Service<Request<Incoming>> for RequestRouter {
 }
 
 impl Routes {
-    /// Answers a gRPC call. `share` is the memory for its incomplete messages; `None` if the address has too many
+    /// Answers a gRPC call. `share` is the memory for its incomplete messages; `None` if its pool has too many
     /// requests.
     fn call_grpc(&self, mut request: Request<Incoming>, share: Option<MemoryShare>, memory: &RequestMemory) -> Pending {
         let Traffic { received, sent } = &self.traffic;
@@ -194,7 +194,7 @@ impl Routes {
         Pending::Grpc { path, response, sent: sent.clone() }
     }
 
-    /// Refuses a request, because its address has reached the memory limit.
+    /// Refuses a request, because its pool has reached the memory limit.
     fn refuse(&self, path: &str, speaks_grpc: bool) -> Pending {
         if !speaks_grpc {
             return Pending::Http(Box::pin(std::future::ready(Ok(too_much(LIMIT_REACHED)))));
@@ -247,7 +247,7 @@ fn only_grpc() -> Response<axum::body::Body> {
     (StatusCode::NOT_FOUND, text).into_response()
 }
 
-/// Refuses an HTTP request, because its address has reached the memory limit.
+/// Refuses an HTTP request, because its pool has reached the memory limit.
 fn too_much(reason: &str) -> Response<axum::body::Body> {
     (StatusCode::TOO_MANY_REQUESTS, format!("{reason}\n")).into_response()
 }
@@ -272,7 +272,7 @@ pub(crate) struct Answer {
     response: Pending,
     span: Option<RequestSpan>,
     active_request: Option<ActiveRequest>,
-    /// The memory of the request. `None`: the request is refused, because its address has reached the limit.
+    /// The memory of the request. `None`: the request is refused, because its pool has reached the limit.
     charge: Option<Charge>,
 }
 

@@ -1,5 +1,5 @@
-//! Use of a connection: requests in progress, time of the last answer, and whether the client is authenticated. At the
-//! connection limit, the server closes the least used connection for a new one.
+//! Use of a connection: requests in progress, time of the last answer, and the authenticated user. At the
+//! connection limit, the server chooses by these which connection it closes (`admission.rs`).
 
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, LazyLock, OnceLock};

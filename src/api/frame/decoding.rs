@@ -10,7 +10,7 @@ use tonic::Status;
 use crate::grpc::Inflater;
 use crate::user_pace::Pace;
 
-/// Largest message in bytes that is decoded without a turn of its address.
+/// Largest message in bytes that is decoded without a turn of its pool.
 pub(super) const AT_ONCE_BYTES: usize = 64 * 1024;
 
 /// Delivers bytes when it is the turn of their message. Dropping it ends the turn.

@@ -296,7 +296,7 @@ impl Session {
         None
     }
 
-    /// Counts a new watcher. Returns `None` if its address or its user has reached the limit.
+    /// Counts a new watcher. Returns `None` if its pool or its user has reached the limit.
     fn reserve(&self, range: &KeyRange) -> Option<Reservation> {
         let mut memory = self.account.responses().part();
         memory.grow(bytes_of(range)).ok()?;
