@@ -27,6 +27,8 @@ pub struct TokenGrant {
     pub identity: Identity,
     /// The namespace for paths that do not name one.
     pub home: Namespace,
+    /// The name under which the subjects of this issuer and namespace share connections. No user has this name.
+    pub(crate) tenant: String,
     /// The scopes in the token.
     pub scopes: Vec<String>,
     /// Expiry of the token.
@@ -65,9 +67,11 @@ impl TokenGrant {
         let grant = grant
             .ok_or(Refusal::Claims)?
             .until(u64::try_from(expires_at.as_millis()).unwrap_or(u64::MAX), token.withdrawal.flag());
+        let home = home.unwrap_or_default();
         Ok(Self {
             identity: Identity::of_subject(subject, Arc::new(grant)),
-            home: home.unwrap_or_default(),
+            tenant: format!("\0{}#{}", token.issuer, home.as_str()),
+            home,
             scopes: token.scopes,
             expires_at: Instant::now() + left,
         })

@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::{AbortHandle, yield_now};
 
-use crate::connection::users::{ConnectionId, Users};
+use crate::connection::shares::{Owner, Shares};
 
 /// Number of passes of a connection (`account.rs`). A client can send its next request just before the last one has
 /// freed its pass.
@@ -33,10 +33,9 @@ struct Inner {
     /// Time of the last answer or of the connection's start, in nanoseconds.
     used_at: AtomicU64,
     is_known: AtomicBool,
-    /// The user of the first authenticated request.
-    user: OnceLock<String>,
-    /// The list of the connections by user, and the entry of this connection.
-    listed: Option<(Arc<Mutex<Users>>, ConnectionId)>,
+    owner: OnceLock<Owner>,
+    /// The list of the connections by owner, and the number of this connection.
+    listed: Option<(Arc<Mutex<Shares>>, u64)>,
     /// Whether the connection was removed from that list.
     is_unlisted: AtomicBool,
     /// Whether the last token was refused.
@@ -66,19 +65,20 @@ impl Default for Activity {
 }
 
 impl Activity {
-    /// Creates the activity of a new connection, and lists the connection in `users`.
-    pub(crate) fn listed_in(users: &Arc<Mutex<Users>>, id: ConnectionId) -> Self {
-        users.lock().anonymous.insert(id);
-        Self::new(Some((Arc::clone(users), id)))
+    /// Creates the activity of a new connection, and lists the connection in `shares`.
+    pub(crate) fn listed_in(shares: &Arc<Mutex<Shares>>, number: u64) -> Self {
+        let activity = Self::new(Some((Arc::clone(shares), number)));
+        shares.lock().anonymous.insert(number, activity.clone());
+        activity
     }
 
-    fn new(listed: Option<(Arc<Mutex<Users>>, ConnectionId)>) -> Self {
+    fn new(listed: Option<(Arc<Mutex<Shares>>, u64)>) -> Self {
         Self(Arc::new(Inner {
             requests: AtomicUsize::new(0),
             begun: AtomicU64::new(0),
             used_at: AtomicU64::new(now()),
             is_known: AtomicBool::new(false),
-            user: OnceLock::new(),
+            owner: OnceLock::new(),
             listed,
             is_unlisted: AtomicBool::new(false),
             has_bad_token: AtomicBool::new(false),
@@ -127,25 +127,24 @@ impl Activity {
         self.unlist();
     }
 
-    /// Records that a request is of this user. After a request of a second user, the connection belongs to neither.
-    pub(crate) fn know_as(&self, user: &str) {
+    /// Records that a request is of this user. The connection belongs to its first user. At the limit, this closes a connection.
+    pub(crate) fn know_as(&self, tenant: &str, user: &str) {
         self.0.is_known.store(true, Ordering::Relaxed);
-        if self.0.user.get().is_none() && self.0.user.set(user.to_owned()).is_ok() {
-            if let Some((users, id)) = &self.0.listed {
-                users.lock().assign(*id, user);
-            }
-        } else if self.0.user.get().is_some_and(|first| first != user) {
-            self.unlist();
+        if self.0.owner.get().is_none()
+            && let Some((shares, number)) = &self.0.listed
+        {
+            let owner = self.0.owner.get_or_init(|| Owner { tenant: tenant.into(), user: user.into() });
+            shares.lock().assign(*number, owner);
         }
     }
 
-    /// Removes the connection from the list of the connections by user. Only the first call takes a lock.
+    /// Removes the connection from the list of the connections by owner. Only the first call takes a lock.
     pub(crate) fn unlist(&self) {
-        if let Some((users, id)) = &self.0.listed
+        if let Some((shares, number)) = &self.0.listed
             && !self.0.is_unlisted.load(Ordering::Relaxed)
         {
-            let mut users = users.lock();
-            users.remove(*id, self.0.user.get().map(String::as_str));
+            let mut shares = shares.lock();
+            shares.remove(*number, self.0.owner.get());
             self.0.is_unlisted.store(true, Ordering::Relaxed);
         }
     }

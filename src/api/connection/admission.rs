@@ -5,42 +5,34 @@
 //! connections. A connection is only refused if all others are in use. The last places are reserved for addresses
 //! without a connection, so that no client can keep all others out.
 //!
-//! A user can have many addresses. So other rules apply while one user has more than half of all places (`users.rs`).
-//! No place is reserved then. A new connection replaces an anonymous one, or else one of this user, even if it is in use.
+//! A user can have many addresses. So with authentication, the last places are for anonymous connections instead, and a
+//! new connection replaces one of these. Tenants share the other places (`shares.rs`).
 //!
 //! An address means the network of one customer: an IPv4 address, or a 64-bit network of IPv6. The open connections
 //! bound the memory: idle addresses are dropped once they could send again at full rate.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap};
 use std::fmt;
 use std::net::{IpAddr, Ipv6Addr};
 use std::num::NonZeroU32;
 use std::sync::Arc;
-use std::time::Duration;
 
-use governor::{DefaultDirectRateLimiter, DefaultKeyedRateLimiter, Quota, RateLimiter};
+use governor::{DefaultKeyedRateLimiter, Quota, RateLimiter};
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::connection::account::AddressMemory;
 use crate::connection::activity::Activity;
-use crate::connection::users::{ConnectionId, Users};
+use crate::connection::shares::{Connections, Shares, may_warn};
 
 /// Number of addresses in the rate limiter beyond which idle ones are dropped.
 const REMEMBERED_MAX: usize = 10_000;
 
-/// One in this many places is reserved for addresses without a connection.
+/// One in this many places is reserved for addresses without a connection, or for anonymous connections.
 const RESERVED_PART: usize = 8;
-
-/// Number of connections of an address that are compared to find one to close. The next search continues behind them.
-/// Comparing all for each new connection would let a client that opens many occupy the processor.
-const LOOKED_AT_MAX: usize = 64;
 
 /// Maximum number of addresses whose connections are searched.
 const ADDRESSES_MAX: usize = 8;
-
-/// Shortest time between two warnings, so that a client that keeps opening connections does not fill the log.
-const WARNING_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Admits connections. Cheap to clone; all clones share the limits.
 #[derive(Clone, Debug)]
@@ -55,7 +47,6 @@ struct Addresses {
     open: Mutex<Open>,
     connections_max: usize,
     rates: Option<DefaultKeyedRateLimiter<IpAddr>>,
-    warnings: DefaultDirectRateLimiter,
 }
 
 impl fmt::Debug for Addresses {
@@ -72,9 +63,7 @@ struct Open {
     /// The addresses by the number of their connections.
     by_count: BTreeSet<(usize, IpAddr)>,
     /// It has its own lock, which requests take without the lock of `Open`.
-    users: Arc<Mutex<Users>>,
-    /// Start of the next search for an idle connection of the dominant user.
-    next_look: Option<ConnectionId>,
+    shares: Arc<Mutex<Shares>>,
     /// The number of the next connection.
     next: u64,
 }
@@ -82,9 +71,7 @@ struct Open {
 /// The connections of one address.
 #[derive(Default)]
 struct OfAddress {
-    connections: BTreeMap<u64, Activity>,
-    /// Start of the next search for a connection to close.
-    next_look: u64,
+    connections: Connections,
     memory: AddressMemory,
 }
 
@@ -120,14 +107,13 @@ impl Admission {
     /// Allows `connections_max` connections in total, and `per_address_max` from one address. `rate` is the number of
     /// requests per second for one address; it is also the burst.
     pub(crate) fn new(connections_max: usize, per_address_max: usize, rate: Option<NonZeroU32>) -> Self {
-        let users = Arc::new(Mutex::new(Users::new(connections_max)));
+        let reserved = connections_max / RESERVED_PART;
+        let shares = Arc::new(Mutex::new(Shares::new(connections_max - reserved)));
         let addresses = Addresses {
-            open: Mutex::new(Open { users, ..Open::default() }),
+            open: Mutex::new(Open { shares, ..Open::default() }),
             connections_max: per_address_max,
             rates: rate.map(|rate| RateLimiter::keyed(Quota::per_second(rate))),
-            warnings: RateLimiter::direct(Quota::with_period(WARNING_INTERVAL).expect("some time")),
         };
-        let reserved = connections_max / RESERVED_PART;
         Self { slots: Arc::new(Semaphore::new(connections_max)), reserved, addresses: Arc::new(addresses) }
     }
 
@@ -151,16 +137,18 @@ impl Admission {
         let (count, free) = (open.count(network), self.slots.available_permits());
         let full = if count >= self.addresses.connections_max {
             Some((Full::Address, open.close_one_of(network)))
-        } else if open.users.lock().of_dominant().is_some() {
-            // Without a reserve, anonymous clients cannot close one connection of the user for each reserved place.
-            (free == 0).then(|| (Full::Everywhere, open.close_one_by_user()))
+        } else if open.shares.lock().has_owners() {
+            (free == 0).then(|| {
+                let has_closed_one = open.shares.lock().close_anonymous();
+                (Full::Everywhere, has_closed_one || open.close_one(count))
+            })
         } else if free == 0 || (free <= self.reserved && count > 0) {
             Some((Full::Everywhere, open.close_one(count)))
         } else {
             None
         };
         if let Some((full, has_closed_one)) = full {
-            if self.addresses.warnings.check().is_ok() {
+            if may_warn() {
                 let done = if has_closed_one { "closed another one for a new one" } else { "refused a connection" };
                 tracing::warn!(address = %network, limit = ?full, "connection limit reached: {done}");
             }
@@ -176,26 +164,26 @@ impl Admission {
 
 impl Open {
     fn count(&self, address: IpAddr) -> usize {
-        self.of.get(&address).map_or(0, |of| of.connections.len())
+        self.of.get(&address).map_or(0, |of| of.connections.by_number.len())
     }
 
     /// Adds a connection. Returns its number, its activity, and the memory limits of its address.
     fn add(&mut self, address: IpAddr) -> (u64, Activity, AddressMemory) {
         let number = self.next;
-        let activity = Activity::listed_in(&self.users, (number, address));
+        let activity = Activity::listed_in(&self.shares, number);
         self.next += 1;
         let of = self.of.entry(address).or_default();
-        self.by_count.remove(&(of.connections.len(), address));
-        of.connections.insert(number, activity.clone());
-        self.by_count.insert((of.connections.len(), address));
+        self.by_count.remove(&(of.connections.by_number.len(), address));
+        of.connections.by_number.insert(number, activity.clone());
+        self.by_count.insert((of.connections.by_number.len(), address));
         (number, activity, of.memory.clone())
     }
 
     /// Removes a connection. One that was closed for another is gone already.
     fn remove(&mut self, address: IpAddr, number: u64) {
         let Some(of) = self.of.get_mut(&address) else { return };
-        let count = of.connections.len();
-        let Some(activity) = of.connections.remove(&number) else { return };
+        let count = of.connections.by_number.len();
+        let Some(activity) = of.connections.by_number.remove(&number) else { return };
         activity.unlist();
         self.by_count.remove(&(count, address));
         if count == 1 {
@@ -213,60 +201,13 @@ impl Open {
         largest.into_iter().any(|address| self.close_one_of(address))
     }
 
-    /// Closes an anonymous connection, or else one of the dominant user. Returns whether it closed one.
-    fn close_one_by_user(&mut self) -> bool {
-        let Some(id) = self.least_by_user() else { return false };
-        if let Some(activity) = self.activity(id) {
-            activity.close();
-        }
-        self.remove(id.1, id.0);
-        true
-    }
-
-    /// Chooses an anonymous connection, or else an idle one of the dominant user, or else the newest one of this user.
-    /// So the old streams of the user stay, also if its clients connect again and again.
-    fn least_by_user(&mut self) -> Option<ConnectionId> {
-        let users = self.users.lock();
-        if let Some(anonymous) = self.least_of(users.anonymous.iter().take(LOOKED_AT_MAX)) {
-            return Some(anonymous);
-        }
-        let all = users.of_dominant()?;
-        let start = self.next_look.or_else(|| all.first().copied())?;
-        let mut next = all.range(start..).chain(all.range(..start));
-        let idle = self.least_of(next.by_ref().take(LOOKED_AT_MAX));
-        self.next_look = next.next().copied();
-        idle.or_else(|| all.last().copied())
-    }
-
-    /// The connection with the lowest priority; `None` if all are in use.
-    fn least_of<'a>(&self, ids: impl Iterator<Item = &'a ConnectionId>) -> Option<ConnectionId> {
-        ids.filter_map(|id| Some((self.activity(*id)?.priority()?, *id))).min().map(|(_, id)| id)
-    }
-
-    fn activity(&self, (number, address): ConnectionId) -> Option<&Activity> {
-        self.of.get(&address)?.connections.get(&number)
-    }
-
     /// Closes a connection of this address. Returns whether it closed one.
     fn close_one_of(&mut self, address: IpAddr) -> bool {
-        let Some((number, activity)) = self.of.get_mut(&address).and_then(OfAddress::least) else { return false };
-        activity.close();
+        let Some(connections) = self.of.get_mut(&address).map(|of| &mut of.connections) else { return false };
+        let Some(number) = connections.least() else { return false };
+        connections.by_number[&number].close();
         self.remove(address, number);
         true
-    }
-}
-
-impl OfAddress {
-    /// The connection with the lowest priority among the next few; `None` if none of them may be closed.
-    fn least(&mut self) -> Option<(u64, Activity)> {
-        let (before, after) = (self.connections.range(..self.next_look), self.connections.range(self.next_look..));
-        let looked_at: Vec<(&u64, &Activity)> = after.chain(before).take(LOOKED_AT_MAX).collect();
-        self.next_look = looked_at.last().map_or(0, |(number, _)| **number + 1);
-        let candidates =
-            looked_at.into_iter().filter_map(|(number, activity)| Some((activity.priority()?, *number, activity)));
-        candidates
-            .min_by_key(|(priority, number, _)| (*priority, *number))
-            .map(|(_, number, activity)| (number, activity.clone()))
     }
 }
 
@@ -416,65 +357,86 @@ mod tests {
         assert!([only, second, more].iter().chain(&greedy).all(|task| !task.is_finished()));
     }
 
-    /// Opens connections from one address each. Each has requests of all `users`, and one request is in progress.
-    async fn streams(admission: &Admission, count: usize, users: &[&str]) -> Vec<(ActiveRequest, JoinHandle<()>)> {
-        let mut streams = Vec::new();
-        for host in 0..count {
-            let (activity, task) = open(admission, &format!("10.1.0.{host}")).await;
-            for user in users {
-                activity.know_as(user);
-            }
-            streams.push((activity.begin(), task));
+    /// Opens a connection from an address of its own. It has a request of each of these tenants and users, and one is in progress.
+    async fn stream(admission: &Admission, host: usize, owners: &[(&str, &str)]) -> (ActiveRequest, JoinHandle<()>) {
+        let (activity, task) = open(admission, &format!("10.1.{}.{}", host / 256, host % 256)).await;
+        let request = activity.begin();
+        for (tenant, user) in owners {
+            activity.know_as(tenant, user);
         }
-        streams
+        tokio::task::yield_now().await;
+        (request, task)
+    }
+
+    fn still_open(streams: &[(ActiveRequest, JoinHandle<()>)]) -> Vec<usize> {
+        (0..streams.len()).filter(|index| !streams[*index].1.is_finished()).collect()
     }
 
     #[tokio::test]
-    async fn one_user_cannot_keep_others_out() {
+    async fn a_client_with_several_users_or_many_subjects_cannot_keep_others_out() {
+        type Owners = fn(usize) -> Vec<(String, String)>;
+        let one_user: Owners = |_| vec![("a".into(), "a".into())];
+        let two_users: Owners = |host| vec![(format!("{}", host % 2), format!("{}", host % 2))];
+        let on_one_connection: Owners = |_| vec![("a".into(), "a".into()), ("b".into(), "b".into())];
+        let subjects: Owners = |host| vec![("issuer#a".into(), format!("{host}"))];
+        for owners in [one_user, two_users, on_one_connection, subjects] {
+            let admission = Admission::new(16, usize::MAX, None);
+            let (mut greedy, mut victims) = (Vec::new(), Vec::new());
+            for host in 0..80 {
+                if host % 20 == 19 {
+                    victims.push(stream(&admission, host, &[("victim", "victim")]).await);
+                } else {
+                    let owners = owners(host);
+                    let owners: Vec<_> = owners.iter().map(|(tenant, user)| (&**tenant, &**user)).collect();
+                    greedy.push(stream(&admission, host, &owners).await);
+                }
+            }
+            assert_eq!((still_open(&victims).len(), still_open(&greedy).len()), (4, 10));
+        }
+    }
+
+    #[tokio::test]
+    async fn the_largest_user_of_the_largest_tenant_loses_an_idle_connection_or_its_newest() {
         let admission = Admission::new(16, usize::MAX, None);
         let (resting, rests) = open(&admission, "10.0.0.2").await;
-        resting.know_as("victim");
-        let mut greedy = streams(&admission, 15, &["greedy", "greedy"]).await;
+        resting.know_as("shop", "modest");
+        let mut greedy = Vec::new();
+        for host in 0..13 {
+            greedy.push(stream(&admission, host, &[("shop", "greedy")]).await);
+        }
         let (request, idle) = greedy.remove(3);
         drop(request);
-        for next in [idle, greedy.pop().expect("the newest").1] {
-            open(&admission, "10.0.0.2").await.0.know_as("victim");
-            assert!(next.is_finished());
-        }
-        assert!(!rests.is_finished() && greedy.iter().all(|(_, task)| !task.is_finished()));
+        let _first = stream(&admission, 20, &[("other", "other")]).await;
+        assert!(idle.is_finished());
+        let second = stream(&admission, 21, &[("shop", "modest")]).await;
+        assert_eq!(still_open(&greedy), Vec::from_iter(0..11));
+        assert!(!rests.is_finished() && !second.1.is_finished());
     }
 
     #[tokio::test]
-    async fn an_anonymous_flood_takes_one_place_of_the_only_user() {
+    async fn an_anonymous_flood_closes_no_authenticated_connection_and_leaves_time_to_log_in() {
         let admission = Admission::new(200, usize::MAX, None);
-        let held = streams(&admission, 200, &["only"]).await;
-        for host in 0..50 {
-            // The first stays open and the second ends. The third has an address that has connections.
-            open(&admission, &format!("10.0.0.{host}")).await;
-            drop(admission.admit(address("10.2.0.1")).await.expect("room"));
-            open(&admission, "10.1.0.0").await;
+        let mut held = Vec::new();
+        for host in 0..200 {
+            held.push(stream(&admission, host, &[("only", "only")]).await);
         }
-        assert_eq!(held.iter().filter(|(_, task)| task.is_finished()).count(), 1);
-    }
-
-    #[tokio::test]
-    async fn streams_of_root_and_of_shared_connections_stay() {
-        for users in [&["root"][..], &["greedy", "other", "greedy"]] {
-            let admission = Admission::new(16, usize::MAX, None);
-            let _held = streams(&admission, 16, users).await;
-            assert_eq!(admission.admit(address("10.0.0.2")).await.expect_err("all are in use"), Full::Everywhere);
+        let mut flood = Vec::new();
+        for host in 0..100 {
+            flood.push(open(&admission, &format!("10.1.0.{}", host % 2)).await.1);
         }
+        assert_eq!(still_open(&held), Vec::from_iter(0..175));
+        assert!(flood[75..].iter().all(|task| !task.is_finished()), "the newest eighth stays");
     }
 
     #[tokio::test]
     async fn a_connection_that_ended_does_not_count_for_its_user() {
         let admission = Admission::new(1, 1, None);
         let early = admission.admit(address("10.0.0.1")).await.expect("room");
-        early.activity.know_as("user");
+        early.activity.know_as("user", "user");
         drop(early);
         let late = admission.admit(address("10.0.0.1")).await.expect("room").activity.clone();
-        late.know_as("user");
-        assert!(admission.addresses.open.lock().users.lock().of_dominant().is_none());
+        late.know_as("user", "user");
+        assert!(!admission.addresses.open.lock().shares.lock().has_owners());
     }
 
     #[tokio::test]

@@ -14,8 +14,8 @@ pub(crate) mod protocol_sniff;
 pub(crate) mod request_memory;
 pub(crate) mod response_memory;
 mod settings_limit;
+mod shares;
 pub(crate) mod unread_body;
-mod users;
 
 use std::io;
 use std::net::SocketAddr;

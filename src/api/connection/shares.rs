@@ -1,0 +1,172 @@
+//! Fair shares of the connections. Authenticated connections have their own limit, below the limit of all connections. So
+//! every client finds a place to authenticate. At this limit, the tenant with the most connections loses one, from its user
+//! with the most.
+//!
+//! A tenant is a user of the cluster, or a namespace of an issuer of access tokens. A client can get tokens for many
+//! subjects, but only root and the issuers create tenants.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::{Arc, LazyLock};
+use std::time::Duration;
+
+use governor::{DefaultDirectRateLimiter, Quota, RateLimiter};
+
+use crate::connection::activity::Activity;
+
+/// Number of connections that are compared to find one to close. Comparing all for each new connection would let a client
+/// that opens many occupy the processor.
+const LOOKED_AT_MAX: usize = 64;
+
+/// Shortest time between two warnings, so that a client that keeps opening connections does not fill the log.
+const WARNING_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Whether the member may log another warning about a limit of connections.
+pub(crate) fn may_warn() -> bool {
+    static WARNINGS: LazyLock<DefaultDirectRateLimiter> =
+        LazyLock::new(|| RateLimiter::direct(Quota::with_period(WARNING_INTERVAL).expect("some time")));
+    WARNINGS.check().is_ok()
+}
+
+/// The client of the first authenticated request of a connection.
+#[derive(Clone, Debug)]
+pub(crate) struct Owner {
+    pub(crate) tenant: Arc<str>,
+    pub(crate) user: Arc<str>,
+}
+
+/// Connections by their numbers. A newer connection has a higher number.
+#[derive(Debug, Default)]
+pub(crate) struct Connections {
+    pub(crate) by_number: BTreeMap<u64, Activity>,
+    /// Start of the next search for a connection to close.
+    next_look: u64,
+}
+
+/// The open connections by their owners. Connections that need no authentication are not listed.
+#[derive(Debug, Default)]
+pub(crate) struct Shares {
+    /// The connections that are not authenticated yet.
+    pub(crate) anonymous: BTreeMap<u64, Activity>,
+    tenants: Ranking<Ranking<Connections>>,
+    authenticated_max: usize,
+}
+
+/// A set of connections.
+trait Group: Default {
+    fn size(&self) -> usize;
+}
+
+/// Named groups, ordered by their size. Every group has at least one connection.
+#[derive(Debug, Default)]
+struct Ranking<G> {
+    groups: HashMap<Arc<str>, G>,
+    by_size: BTreeSet<(usize, Arc<str>)>,
+    size: usize,
+}
+
+impl Connections {
+    /// The connection with the lowest priority among the next few; `None` if none of them may be closed.
+    pub(crate) fn least(&mut self) -> Option<u64> {
+        let (before, after) = (self.by_number.range(..self.next_look), self.by_number.range(self.next_look..));
+        let looked_at: Vec<(&u64, &Activity)> = after.chain(before).take(LOOKED_AT_MAX).collect();
+        self.next_look = looked_at.last().map_or(0, |(number, _)| **number + 1);
+        least_of(looked_at.into_iter())
+    }
+}
+
+/// The number of the connection with the lowest priority; `None` if none of them may be closed.
+fn least_of<'a>(connections: impl Iterator<Item = (&'a u64, &'a Activity)>) -> Option<u64> {
+    let candidates = connections.filter_map(|(number, activity)| Some((activity.priority()?, *number)));
+    candidates.min().map(|(_, number)| number)
+}
+
+impl Shares {
+    pub(crate) fn new(authenticated_max: usize) -> Self {
+        Self { authenticated_max, ..Self::default() }
+    }
+
+    /// Whether a connection has an owner.
+    pub(crate) const fn has_owners(&self) -> bool {
+        self.tenants.size > 0
+    }
+
+    /// Closes one of the oldest anonymous connections. Returns whether it closed one.
+    pub(crate) fn close_anonymous(&mut self) -> bool {
+        let number = least_of(self.anonymous.iter().take(LOOKED_AT_MAX));
+        number.and_then(|number| self.anonymous.remove(&number)).inspect(Activity::close).is_some()
+    }
+
+    /// Assigns an anonymous connection to its owner. Does nothing if the connection was removed. At the limit, it closes
+    /// a connection, which can be this one.
+    pub(crate) fn assign(&mut self, number: u64, owner: &Owner) {
+        let Some(activity) = self.anonymous.remove(&number) else { return };
+        self.change(owner, |connections| connections.by_number.insert(number, activity));
+        if self.tenants.size > self.authenticated_max
+            && let Some(Owner { user, .. }) = self.close_one_for(owner)
+            && may_warn()
+        {
+            tracing::warn!(
+                user = user.trim_start_matches('\0'),
+                "connection limit reached: closed a connection of this user"
+            );
+        }
+    }
+
+    /// Closes an idle connection of the largest share, or else its newest one. So the old streams of a user stay, also if
+    /// its clients connect again and again. Returns the owner of the closed connection.
+    fn close_one_for(&mut self, newcomer: &Owner) -> Option<Owner> {
+        let (tenant, users) = self.tenants.largest(&newcomer.tenant)?;
+        let largest = Owner { tenant, user: users.largest(&newcomer.user)?.0 };
+        self.change(&largest, |connections| {
+            let number = connections.least().or_else(|| connections.by_number.keys().next_back().copied())?;
+            connections.by_number.remove(&number).map(|activity| activity.close())
+        })?;
+        Some(largest)
+    }
+
+    /// Removes a connection.
+    pub(crate) fn remove(&mut self, number: u64, owner: Option<&Owner>) {
+        self.anonymous.remove(&number);
+        if let Some(owner) = owner {
+            self.change(owner, |connections| connections.by_number.remove(&number));
+        }
+    }
+
+    fn change<T>(&mut self, owner: &Owner, change: impl FnOnce(&mut Connections) -> T) -> T {
+        self.tenants.change(&owner.tenant, |users| users.change(&owner.user, change))
+    }
+}
+
+impl<G: Group> Ranking<G> {
+    fn change<T>(&mut self, name: &Arc<str>, change: impl FnOnce(&mut G) -> T) -> T {
+        let group = self.groups.entry(Arc::clone(name)).or_default();
+        let (before, result, after) = (group.size(), change(group), group.size());
+        self.size = self.size + after - before;
+        self.by_size.remove(&(before, Arc::clone(name)));
+        if after == 0 {
+            self.groups.remove(name);
+        } else {
+            self.by_size.insert((after, Arc::clone(name)));
+        }
+        result
+    }
+
+    /// The largest group. Among equally large groups, it is `preferred`, so that they do not replace each other.
+    fn largest(&self, preferred: &Arc<str>) -> Option<(Arc<str>, &G)> {
+        let (size, last) = self.by_size.last()?;
+        let name = if self.groups.get(preferred).is_some_and(|group| group.size() == *size) { preferred } else { last };
+        Some((Arc::clone(name), self.groups.get(name)?))
+    }
+}
+
+impl<G: Default> Group for Ranking<G> {
+    fn size(&self) -> usize {
+        self.size
+    }
+}
+
+impl Group for Connections {
+    fn size(&self) -> usize {
+        self.by_number.len()
+    }
+}
