@@ -19,6 +19,10 @@ use crate::key_source::KeySource;
 /// Deadline for a read of the keys.
 const READ_MAX: Duration = Duration::from_secs(5);
 
+/// Minimum time from a read to one for an unknown key, so that no client can make this service flood the issuer. Any client
+/// can start this pause with a forged token, and tokens of a new key are refused meanwhile. So it is short.
+const RETRY_AFTER: Duration = Duration::from_secs(1);
+
 /// Cached keys of an issuer. Cheap to clone.
 #[derive(Clone, Debug)]
 pub(crate) struct KeyCache(Arc<Inner>);
@@ -58,7 +62,7 @@ impl KeyCache {
         if has_it(&keys) {
             return Some(keys);
         }
-        let mut reads = self.look(self.0.source.retry_after())?;
+        let mut reads = self.look(RETRY_AFTER)?;
         // The cached keys decide, even after a timeout.
         let _ = timeout(READ_MAX, reads.changed()).await;
         Some(self.0.keys.load_full()).filter(has_it)

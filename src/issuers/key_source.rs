@@ -60,14 +60,6 @@ impl KeySource {
         }
     }
 
-    /// Minimum time from a read to one for an unknown key, so that no client can make this service flood the issuer.
-    pub(crate) const fn retry_after(&self) -> Duration {
-        match self {
-            Self::File(_) => Duration::from_secs(1),
-            Self::Url { .. } | Self::Discovery { .. } => Duration::from_secs(30),
-        }
-    }
-
     /// Reads the document with the keys.
     ///
     /// # Errors

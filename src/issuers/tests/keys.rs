@@ -101,15 +101,15 @@ async fn unknown_keys_cause_few_requests() {
     let (old, new) = (Key::new("old", Algorithm::ES256), Key::new("new", Algorithm::ES256));
     web.show("/keys", document(&[&old]));
     let issuers = trusting(at(format!("{}/keys", web.url)));
+    let begun = tokio::time::Instant::now();
     assert!(judge(&issuers, &old.sign(&claims())).await.is_ok());
-    web.show("/keys", document(&[&old, &new]));
     for _ in 0..20 {
         assert_eq!(judge(&issuers, &new.sign(&claims())).await, Err(Refusal::UnknownKey));
     }
-    assert_eq!(web.asked(), 1);
-    pass(Duration::from_secs(31)).await;
-    assert!(judge(&issuers, &new.sign(&claims())).await.is_ok());
-    assert_eq!(web.asked(), 2);
+    assert!(web.asked() as u64 <= 1 + begun.elapsed().as_secs(), "at most one request each second");
+    web.show("/keys", document(&[&old, &new]));
+    pass(Duration::from_secs(1)).await;
+    assert!(judge(&issuers, &new.sign(&claims())).await.is_ok(), "forged tokens delay a new key for at most a second");
 }
 
 #[tokio::test]
