@@ -122,8 +122,8 @@ impl Admission {
     /// # Errors
     ///
     /// All places are in use. The connection is to be closed.
-    pub(crate) async fn admit(&self, address: IpAddr) -> Result<Admitted, Full> {
-        let mut admitted = self.enter(network(address))?;
+    pub(crate) async fn admit(&self, address: IpAddr, is_auth_on: bool) -> Result<Admitted, Full> {
+        let mut admitted = self.enter(network(address), is_auth_on)?;
         if admitted.slot.is_none() {
             // The closed connection frees its place at once, when its task ends.
             let slot = Arc::clone(&self.slots).acquire_owned().await;
@@ -132,12 +132,12 @@ impl Admission {
         Ok(admitted)
     }
 
-    fn enter(&self, network: IpAddr) -> Result<Admitted, Full> {
+    fn enter(&self, network: IpAddr, is_auth_on: bool) -> Result<Admitted, Full> {
         let mut open = self.addresses.open.lock();
         let (count, free) = (open.count(network), self.slots.available_permits());
         let full = if count >= self.addresses.connections_max {
             Some((Full::Address, open.close_one_of(network)))
-        } else if open.shares.lock().has_owners() {
+        } else if is_auth_on {
             (free == 0).then(|| {
                 let has_closed_one = open.shares.lock().close_anonymous();
                 (Full::Everywhere, has_closed_one || open.close_one(count))
@@ -277,7 +277,11 @@ mod tests {
 
     /// Opens a connection like the listener, so that it can be closed for another one.
     async fn open(admission: &Admission, from: &str) -> (Activity, JoinHandle<()>) {
-        let admitted = admission.admit(address(from)).await.expect("room");
+        open_with(admission, from, false).await
+    }
+
+    async fn open_with(admission: &Admission, from: &str, is_auth_on: bool) -> (Activity, JoinHandle<()>) {
+        let admitted = admission.admit(address(from), is_auth_on).await.expect("room");
         let activity = admitted.activity.clone();
         let task = tokio::spawn(async move {
             let _admitted = admitted;
@@ -295,13 +299,13 @@ mod tests {
     async fn places_are_bounded_by_address_and_altogether_and_come_back() {
         let admission = Admission::new(3, 2, None);
         let (a, b) = (address("10.0.0.1"), address("10.0.0.2"));
-        let first = admission.admit(a).await.expect("room");
-        let _second = admission.admit(a).await.expect("room");
-        assert_eq!(admission.admit(a).await.expect_err("two are there"), Full::Address);
-        let _third = admission.admit(b).await.expect("a place for another address");
-        assert_eq!(admission.admit(b).await.expect_err("three are there"), Full::Everywhere);
+        let first = admission.admit(a, false).await.expect("room");
+        let _second = admission.admit(a, false).await.expect("room");
+        assert_eq!(admission.admit(a, false).await.expect_err("two are there"), Full::Address);
+        let _third = admission.admit(b, false).await.expect("a place for another address");
+        assert_eq!(admission.admit(b, false).await.expect_err("three are there"), Full::Everywhere);
         drop(first);
-        let again = admission.admit(a).await.expect("a place came back");
+        let again = admission.admit(a, false).await.expect("a place came back");
         assert!(again.allowance().is_none(), "there is no rate limit");
     }
 
@@ -310,14 +314,14 @@ mod tests {
         let admission = Admission::new(16, usize::MAX, None);
         let (greedy, other) = (address("10.0.0.1"), address("10.0.0.2"));
         let mut taken = Vec::new();
-        while let Ok(admitted) = admission.admit(greedy).await {
+        while let Ok(admitted) = admission.admit(greedy, false).await {
             taken.push(admitted);
         }
         assert_eq!(taken.len(), 14);
-        let _first = admission.admit(other).await.expect("a place for another one");
-        assert_eq!(admission.admit(other).await.expect_err("the last is for the next"), Full::Everywhere);
+        let _first = admission.admit(other, false).await.expect("a place for another one");
+        assert_eq!(admission.admit(other, false).await.expect_err("the last is for the next"), Full::Everywhere);
         drop(taken);
-        admission.admit(greedy).await.expect("places came back");
+        admission.admit(greedy, false).await.expect("places came back");
     }
 
     #[tokio::test]
@@ -335,10 +339,10 @@ mod tests {
         let mut newcomers = Vec::new();
         for next in [silent, logs_in, rests] {
             assert!(!next.is_finished());
-            newcomers.push(admission.admit(address("10.0.0.1")).await.expect("the place of another one"));
+            newcomers.push(admission.admit(address("10.0.0.1"), false).await.expect("the place of another one"));
             assert!(was_closed(next).await);
         }
-        assert_eq!(admission.admit(address("10.0.0.1")).await.expect_err("all are in use"), Full::Address);
+        assert_eq!(admission.admit(address("10.0.0.1"), false).await.expect_err("all are in use"), Full::Address);
         assert!(!watches.is_finished());
     }
 
@@ -359,7 +363,7 @@ mod tests {
 
     /// Opens a connection from an address of its own. It has a request of each of these tenants and users, and one is in progress.
     async fn stream(admission: &Admission, host: usize, owners: &[(&str, &str)]) -> (ActiveRequest, JoinHandle<()>) {
-        let (activity, task) = open(admission, &format!("10.1.{}.{}", host / 256, host % 256)).await;
+        let (activity, task) = open_with(admission, &format!("10.1.0.{host}"), true).await;
         let request = activity.begin();
         for (tenant, user) in owners {
             activity.know_as(tenant, user);
@@ -422,28 +426,41 @@ mod tests {
         }
         let mut flood = Vec::new();
         for host in 0..100 {
-            flood.push(open(&admission, &format!("10.1.0.{}", host % 2)).await.1);
+            flood.push(open_with(&admission, &format!("10.1.0.{}", host % 2), true).await.1);
         }
         assert_eq!(still_open(&held), Vec::from_iter(0..175));
         assert!(flood[75..].iter().all(|task| !task.is_finished()), "the newest eighth stays");
     }
 
     #[tokio::test]
+    async fn a_flood_from_many_addresses_closes_its_own_connections_first() {
+        let admission = Admission::new(16, usize::MAX, None);
+        let mut victims = Vec::new();
+        for host in 0..30 {
+            open_with(&admission, &format!("10.1.0.{host}"), true).await;
+            if host == 20 || host == 21 {
+                victims.push(open_with(&admission, "10.2.0.1", true).await.1);
+            }
+        }
+        assert!(victims.iter().all(|task| !task.is_finished()), "their address has the most connections");
+    }
+
+    #[tokio::test]
     async fn a_connection_that_ended_does_not_count_for_its_user() {
         let admission = Admission::new(1, 1, None);
-        let early = admission.admit(address("10.0.0.1")).await.expect("room");
+        let early = admission.admit(address("10.0.0.1"), false).await.expect("room");
         early.activity.know_as("user", "user");
         drop(early);
-        let late = admission.admit(address("10.0.0.1")).await.expect("room").activity.clone();
+        let late = admission.admit(address("10.0.0.1"), false).await.expect("room").activity.clone();
         late.know_as("user", "user");
-        assert!(!admission.addresses.open.lock().shares.lock().has_owners());
+        assert_eq!(admission.addresses.open.lock().shares.lock().authenticated(), 0);
     }
 
     #[tokio::test]
     async fn nothing_is_kept_of_addresses_without_connections() {
         let admission = Admission::new(10, 1, None);
         let (_, first) = open(&admission, "10.0.0.1").await;
-        drop(admission.admit(address("10.0.0.1")).await.expect("the place of the first"));
+        drop(admission.admit(address("10.0.0.1"), false).await.expect("the place of the first"));
         assert!(was_closed(first).await);
         let open = admission.addresses.open.lock();
         assert!(open.of.is_empty() && open.by_count.is_empty());
@@ -460,7 +477,7 @@ mod tests {
     #[tokio::test]
     async fn requests_above_the_pace_are_refused_but_those_that_give_back() {
         let admission = Admission::new(10, 10, NonZeroU32::new(2));
-        let admitted = admission.admit(address("10.0.0.1")).await.expect("room");
+        let admitted = admission.admit(address("10.0.0.1"), false).await.expect("room");
         let mut extensions = http::Extensions::new();
         extensions.insert(admitted.allowance().expect("there is a bound"));
         let mut refused = |path| is_one_too_many(path, &mut extensions);
@@ -470,7 +487,7 @@ mod tests {
             assert!(!refused(path), "{path}");
         }
         assert!(!is_one_too_many(range, &mut http::Extensions::new()), "without a limit there is no refusal");
-        let other = admission.admit(address("10.0.0.2")).await.expect("room");
+        let other = admission.admit(address("10.0.0.2"), false).await.expect("room");
         assert!(other.allowance().expect("there is a bound").has_one_more(), "each address has its own limit");
     }
 }

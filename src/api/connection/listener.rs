@@ -35,7 +35,8 @@ pub(crate) async fn serve(
             () = draining.begun() => break,
             Some(ended) = tasks.join_next(), if !tasks.is_empty() => report(ended),
             (stream, address) = accept(&listener) => {
-                let Ok(admitted) = admission.admit(address.ip()).await else { continue };
+                let is_auth_on = connections.router.needs_authentication();
+                let Ok(admitted) = admission.admit(address.ip(), is_auth_on).await else { continue };
                 let activity = admitted.activity.clone();
                 let connection = connections.clone();
                 let served = async move { connection.serve(stream, address, &admitted).await };

@@ -85,9 +85,10 @@ impl Shares {
         Self { authenticated_max, ..Self::default() }
     }
 
-    /// Whether a connection has an owner.
-    pub(crate) const fn has_owners(&self) -> bool {
-        self.tenants.size > 0
+    /// Number of connections that have an owner.
+    #[cfg(test)]
+    pub(crate) const fn authenticated(&self) -> usize {
+        self.tenants.size
     }
 
     /// Closes one of the oldest anonymous connections. Returns whether it closed one.
