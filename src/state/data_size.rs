@@ -42,6 +42,11 @@ impl DataSize {
         self.keys.wrapping_add(self.kib)
     }
 
+    /// The [weight](Self::weight) as a count, for sums of costs.
+    pub(crate) fn units(self) -> usize {
+        usize::try_from(self.weight()).unwrap_or(0)
+    }
+
     /// The size of one key with its value.
     #[must_use]
     pub fn of(kv: &KeyValue) -> Self {

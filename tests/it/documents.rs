@@ -224,9 +224,9 @@ const BOUNDS: &[(&str, &str, &[&str])] = &[
     ),
     ("data attached to a lease", "src/node/request_size.rs", &["is_too_large(on_lease, "]),
     (
-        "data on all leases that end with the keys of one delete, such as keys with a `ttl` | 24,000 keys",
+        "data on all leases that end with the keys of one delete, such as keys with a `ttl` | about 26,000 keys",
         "src/state/apply/expiry.rs",
-        &["ENDED_KEYS_MAX: i64 = if cfg!(test) { 100 } else { 24_000 };", "ENDED_LEASE_KEYS: i64 = 4;"],
+        &["ENDED_KEYS_MAX: usize = if cfg!(test) { 100 } else { 26_000 };", "ENDED_LEASE_KEYS: usize = 4;"],
     ),
     (
         "leases of one user, or of one subject of access tokens | 200,000",
@@ -365,9 +365,9 @@ const BOUNDS: &[(&str, &str, &[&str])] = &[
         ],
     ),
     (
-        "all that a writing transaction reads, if its user is not root | 400,000",
-        "src/state/apply/txn.rs",
-        &["LIMITED_COST_MAX: usize = COST_MAX - COST_MAX / 5;"],
+        "all the work of one write, if its user is not root | 400,000",
+        "src/state/apply/budget.rs",
+        &["COMMAND_COST_MAX: usize = COST_MAX - COST_MAX / 5;", "DELETE_COST: usize = 3;"],
     ),
     (
         "data attached to a lease | 20,000 keys and 100,000 KiB",

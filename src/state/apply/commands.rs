@@ -11,6 +11,7 @@ use model::{
 use recipes::sync::election_led;
 use recipes::{Guard, Ledger};
 
+use crate::apply::budget::Budget;
 use crate::apply::long_work::work_if_long;
 use crate::apply::machine::Group;
 use crate::apply::outcome::Outcome;
@@ -70,7 +71,7 @@ impl Machine {
         if let Err(rejection) = permitted.and_then(|()| self.alarms.check(&proposal.command)) {
             return Ok(Err(rejection));
         }
-        group.now_ms = proposal.proposed_at_ms;
+        (group.now_ms, group.guards_cost) = (proposal.proposed_at_ms, 0);
         let result = work_if_long(self.may_take_long(&proposal.command), self.long_work, || {
             self.carry_out(group, (log_id, &proposal.identity), proposal.command)
         });
@@ -90,16 +91,12 @@ impl Machine {
     ) -> Result<Outcome, ReadError> {
         let malformed = |error: recipes::CodecError| Fault::MalformedEntry { log_id, reason: error.to_string() };
         match command {
-            Command::Put(put) => self.batch(group, identity, |batch, _| {
+            Command::Put(put) => self.batch(group, identity, |batch| {
                 batch.check_put(&put)?;
                 batch.put(&put).map(Outcome::Put)
             }),
-            Command::Delete(delete) => {
-                self.batch(group, identity, |batch, _| batch.delete(&delete).map(Outcome::Delete))
-            }
-            Command::Txn(txn) => {
-                self.batch(group, identity, |batch, is_limited| txn::execute(batch, &txn, is_limited).map(Outcome::Txn))
-            }
+            Command::Delete(delete) => self.batch(group, identity, |batch| batch.delete(&delete).map(Outcome::Delete)),
+            Command::Txn(txn) => self.batch(group, identity, |batch| txn::execute(batch, &txn).map(Outcome::Txn)),
             Command::Recipe(encoded) => {
                 let is_release = recipes::Command::is_release(&encoded);
                 let recipe = recipes::Command::decode(encoded).map_err(malformed)?;
@@ -157,7 +154,7 @@ impl Machine {
     /// Refuses a command whose guards do not hold, unless it repeats a request that was executed while they did.
     fn check_claims(
         &mut self,
-        group: &Group,
+        group: &mut Group,
         identity: &Identity,
         guards: &[Guard],
         command: &Command,
@@ -182,7 +179,9 @@ impl Machine {
         {
             return Ok(());
         }
-        match recipes::broken_guard(&mut ledger, guards)? {
+        let broken = recipes::broken_guard(&mut ledger, guards)?;
+        group.guards_cost += batch.take_cost();
+        match broken {
             None => Ok(()),
             Some((guard, current)) => {
                 Err(Rejection::ClaimNotHeld { guard: u8::try_from(guard).unwrap_or(u8::MAX), current }.into())
@@ -190,24 +189,17 @@ impl Machine {
         }
     }
 
-    /// Lets `command` write a batch and commits it, unless the command is refused or would exceed a limit. Its second
-    /// argument is true if the limits for users other than root apply.
+    /// Lets `command` write a batch and commits it, unless the command is refused or would exceed a limit.
     fn batch(
         &mut self,
         group: &mut Group,
         identity: &Identity,
-        command: impl FnOnce(&mut WriteBatch<'_>, bool) -> Result<Outcome, ReadError>,
+        command: impl FnOnce(&mut WriteBatch<'_>) -> Result<Outcome, ReadError>,
     ) -> Result<Outcome, ReadError> {
         let auth = Arc::clone(&self.auth);
         let rights = auth.present_rights(identity)?;
-        let is_limited = !rights.is_all();
-        let (outcome, written) = self.write(group, Caller { identity, rights }, |batch, _| {
-            if is_limited {
-                batch.limit_deletes();
-            }
-            command(batch, is_limited)
-        })?;
-        if is_limited {
+        let (outcome, written) = self.write(group, Caller { identity, rights }, |batch, _| command(batch))?;
+        if !rights.is_all() {
             written.events.iter().try_for_each(|event| refuse_forgery(&event.kv.key, event.kv.lease))?;
             self.shared.leases.read().admit(&written.events)?;
         }
@@ -222,7 +214,8 @@ impl Machine {
         Caller { identity, rights }: Caller<'_>,
         command: impl FnOnce(&mut WriteBatch<'_>, &mut Queues) -> Result<Outcome, ReadError>,
     ) -> Result<(Outcome, Written), ReadError> {
-        let mut batch = WriteBatch::new(&group.view, &self.shared.leases).proposed_at(group.now_ms);
+        let budget = if rights.is_all() { Budget::unlimited() } else { Budget::limited(group.guards_cost) };
+        let mut batch = WriteBatch::new(&group.view, &self.shared.leases).proposed_at(group.now_ms).within(budget);
         let outcome = command(&mut batch, &mut self.queues)?;
         expiry::end_without_key(&mut batch, &mut self.queues, identity, rights)?;
         let written = batch.finish();

@@ -12,8 +12,8 @@ use bytes::Bytes;
 use model::{Identity, KeyRange, KeyValue, LeaseId, PutRequest, Rejection, Rights, namespace_of};
 use recipes::{ClaimRecord, LockDelay, ResourceKind, contender_key, sync};
 
+use crate::apply::budget::{COMMAND_COST_MAX, DELETE_COST, LINE_COST};
 use crate::apply::queues::{LINE_WEIGHT_MAX, Queues, scan_weight};
-use crate::apply::recipe_ledger::LINE_COST;
 use crate::apply::write_batch::WriteBatch;
 use crate::read::lookup;
 use crate::read::range::COST_MAX;
@@ -31,16 +31,12 @@ const SESSION_RECORDS_MAX: usize = 16;
 /// Maximum size of the values that are examined as records of claims on several lines. Parsing them can take 0.2 s.
 const RECORD_BYTES_MAX: usize = 4 * 1024 * 1024;
 
-/// Maximum number of keys on all leases that one command of a user other than root ends, with [`ENDED_LEASE_KEYS`] for each
-/// lease. The trip of the largest cyclic barrier just fits.
-const ENDED_KEYS_MAX: i64 = if cfg!(test) { 100 } else { 24_000 };
+/// Number of keys on ending leases that use up the budget of a command, with [`ENDED_LEASE_KEYS`] for each lease. The trip of
+/// the largest cyclic barrier just fits.
+const ENDED_KEYS_MAX: usize = if cfg!(test) { 100 } else { 26_000 };
 
 /// Number of keys that cost as much as the end of a lease.
-const ENDED_LEASE_KEYS: i64 = 4;
-
-/// [Weight](DataSize::weight) of a write from which it shares the limits with the leases that it ends, if its user is not root. A smaller
-/// write can end the largest lease.
-const LARGE_WRITE_WEIGHT: i64 = DataSize::USER_KIB_MAX / 10;
+const ENDED_LEASE_KEYS: usize = 4;
 
 /// [Weight](DataSize::weight) of the lines that the end of a lease examines, from which they make that end long.
 const LONG_LINES_WEIGHT: i64 = LINE_WEIGHT_MAX / 25;
@@ -102,23 +98,22 @@ pub(crate) fn end_without_key(
     rights: &Rights,
 ) -> Result<(), ReadError> {
     let mut leases = batch.without_their_key();
-    let is_limited = !rights.is_all() && !leases.is_empty();
-    let shared = is_limited.then(|| batch.written_weight()).filter(|weight| *weight >= LARGE_WRITE_WEIGHT);
-    // The limit comes first, because it also bounds the check of the rights to these keys.
-    if is_limited && leases.len() > 1 {
-        let all: DataSize = leases.iter().map(|lease| batch.leases().read().size(*lease)).sum();
-        if all.keys + ENDED_LEASE_KEYS * leases.len() as i64 > ENDED_KEYS_MAX || all.kib > DataSize::USER_KIB_MAX {
-            return Err(Rejection::RequestTooLarge.into());
-        }
+    if leases.is_empty() {
+        return Ok(());
     }
+    // The budget comes first, because it also bounds the check of the rights to these keys.
+    let all: DataSize = leases.iter().map(|lease| batch.leases().read().size(*lease)).sum();
+    let keys = usize::try_from(all.keys).unwrap_or(0) + ENDED_LEASE_KEYS * leases.len();
+    let for_keys = keys * (COMMAND_COST_MAX / ENDED_KEYS_MAX);
+    batch.budget().spend(for_keys.max(DELETE_COST * all.units()));
+    batch.budget().check()?;
     leases.retain(|lease| batch.leases().read().ends_for(*lease, identity, rights));
     leases.iter().for_each(|lease| batch.end_lease(*lease));
     if batch.uses_ending_lease() {
         return Err(Rejection::LeaseNotFound.into());
     }
     let attached: Vec<_> = leases.iter().filter_map(|lease| batch.leases().read().keys(*lease)).collect();
-    let spent = if is_limited { shared.unwrap_or(0).max((batch.spent() / LINE_COST) as i64) } else { 0 };
-    let mut weight_left = CANDIDATES_WEIGHT_MAX - spent;
+    let mut weight_left = CANDIDATES_WEIGHT_MAX.min((batch.budget().left() / LINE_COST) as i64);
     let succession = succession(batch, queues, attached.iter().flat_map(|keys| keys.iter()), &mut weight_left)?;
     let mut size = DataSize::default();
     for (keys, lease) in attached.iter().zip(&leases) {
@@ -129,8 +124,7 @@ pub(crate) fn end_without_key(
         // The data on one lease is limited when it is attached.
         let is_first = size == DataSize::default();
         size = size + DataSize { keys: rest.len() as i64, ..batch.leases().read().size(*lease) };
-        let exceeds_shared = shared.is_some_and(|written| written + size.weight() > DataSize::USER_KIB_MAX);
-        if exceeds_shared || (!is_first && size.weight() > COST_MAX as i64) {
+        if !is_first && size.weight() > COST_MAX as i64 {
             return Err(Rejection::RequestTooLarge.into());
         }
         delete_all(batch, rest, &succession)?;

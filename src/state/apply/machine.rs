@@ -71,6 +71,8 @@ pub(super) struct Group {
     pub(super) view: ReadView,
     /// Time of the present command's proposal in milliseconds since 1970.
     pub(super) now_ms: u64,
+    /// Cost of the present command's guards. It counts in the command's budget.
+    pub(super) guards_cost: usize,
     pub(super) changes: Vec<Change>,
     pub(super) leases: Vec<LeaseChange>,
     pub(super) auth: Vec<AuthChange>,
@@ -205,7 +207,7 @@ impl Machine {
         let mut view = ReadView::at(&self.shared, self.head.revision);
         view.compact_revision = self.head.compact_revision;
         let changes = Vec::with_capacity(entries.len());
-        let mut group = Group { view, now_ms: 0, changes, leases: Vec::new(), auth: Vec::new() };
+        let mut group = Group { view, now_ms: 0, guards_cost: 0, changes, leases: Vec::new(), auth: Vec::new() };
         let mut replies = Vec::with_capacity(entries.len());
         for Entry { log_id, payload } in entries {
             self.check_order(log_id)?;

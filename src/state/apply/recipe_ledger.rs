@@ -15,6 +15,7 @@ use bytes::Bytes;
 use model::{Identity, KeyRange, KeyValue, LeaseId, PutRequest, Rejection, Revision, Right, Rights};
 use recipes::{Ledger, Owner, Queue, contender_key};
 
+use crate::apply::budget::LINE_COST;
 use crate::apply::queues::{LINE_WEIGHT_MAX, Queues};
 use crate::apply::write_batch::WriteBatch;
 use crate::facts::auth::Auth;
@@ -28,9 +29,6 @@ const LIMITED_COST_MAX: usize = COST_MAX / 2;
 
 /// The same for a command that releases something. A client must be able to leave a line that is too long to join.
 const RELEASE_COST_MAX: usize = LIMITED_COST_MAX + LIMITED_COST_MAX / 5;
-
-/// Cost of each unit of a line's weight. The member reads the key, and also sorts it into the index.
-pub(crate) const LINE_COST: usize = 2;
 
 /// The ledger of one command.
 pub(crate) struct BatchLedger<'a, 'd> {
@@ -49,7 +47,7 @@ pub(crate) struct BatchLedger<'a, 'd> {
 }
 
 impl BatchLedger<'_, '_> {
-    /// Applies the budget for users other than root. It also covers what the recipe does [as the member](Ledger::as_member).
+    /// Applies the limits of a recipe for users other than root. They also cover what the recipe does [as the member](Ledger::as_member).
     pub(crate) fn limit(&mut self, is_release: bool) {
         self.batch.limit_cost(if is_release { RELEASE_COST_MAX } else { LIMITED_COST_MAX });
         self.charged_lines = Some(BTreeSet::new());

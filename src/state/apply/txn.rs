@@ -10,6 +10,7 @@ use model::{
     Rejection, Revision, TxnRequest, TxnResponse,
 };
 
+use crate::apply::budget::Budget;
 use crate::apply::write_batch::WriteBatch;
 use crate::layers::ReadView;
 use crate::read::range::{self, Answer, COST_MAX, Keys, KeysAt, ReadBounds, cost};
@@ -24,13 +25,6 @@ const RANGE_BYTES_MAX: usize = 256 * 1024 * 1024;
 /// Maximum [cost] of the keys that a transaction reads one by one. All operations can have large values.
 const SINGLES_COST_MAX: usize = 2 * COST_MAX;
 
-/// Maximum [cost] of a write of a user other than root, with its last range. Keys that it reads one by one count twice, because it
-/// can write them again. Members estimate the size of a write before they propose it. This limit stops writes that the estimate misses.
-const LIMITED_COST_MAX: usize = COST_MAX - COST_MAX / 5;
-
-/// Cost of deleting a key in such a write, in addition to that of reading it.
-const DELETE_COST: usize = 2;
-
 /// Cost of each range in addition to that of its keys: it searches each table of the store.
 const RANGE_COST: usize = COST_MAX / 500;
 
@@ -44,8 +38,6 @@ const COUNT_COST: usize = COST_MAX / 100;
 /// transaction.
 #[derive(Default)]
 struct TxnCost {
-    /// Whether [`LIMITED_COST_MAX`] applies.
-    is_limited: bool,
     answer_bytes: usize,
     /// [Cost](cost) of the keys in ranges.
     cost: usize,
@@ -54,36 +46,42 @@ struct TxnCost {
 }
 
 impl TxnCost {
-    /// Refuses another condition or operation after too much was read.
+    /// Refuses another condition or operation after too much was read. In the budget, keys that were read one by one count
+    /// twice, because the transaction can write them again.
     fn begin(&mut self, batch: &WriteBatch<'_>) -> Result<(), Rejection> {
-        self.singles_cost += batch.take_cost();
-        if self.singles_cost > SINGLES_COST_MAX || self.cost_left() == 0 {
-            Err(Rejection::RequestTooLarge)
-        } else {
-            Ok(())
-        }
+        let singles = batch.take_cost();
+        self.singles_cost += singles;
+        batch.budget().spend(singles);
+        if self.singles_cost > SINGLES_COST_MAX { Err(Rejection::RequestTooLarge) } else { batch.budget().check() }
     }
 
     /// Refuses another range after too many keys.
-    fn begin_range(&mut self, range: &KeyRange) -> Result<(), Rejection> {
+    fn begin_range(&mut self, range: &KeyRange, budget: &Budget) -> Result<(), Rejection> {
         if self.cost > COST_MAX {
             return Err(Rejection::RequestTooLarge);
         }
         if range.is_wide() {
-            self.cost += RANGE_COST;
+            self.add(RANGE_COST, budget);
         }
         Ok(())
     }
 
-    /// The cost that the present range may still have.
-    const fn cost_left(&self) -> usize {
-        if self.is_limited { LIMITED_COST_MAX.saturating_sub(self.cost + 2 * self.singles_cost) } else { usize::MAX }
+    /// Counts the cost of a range.
+    fn add(&mut self, cost: usize, budget: &Budget) {
+        self.cost += cost;
+        budget.spend(cost);
     }
 
     /// Answers a range, or refuses it.
-    fn range(&mut self, keys: &impl Keys, range: &RangeRequest, header: Revision) -> Result<RangeResponse, ReadError> {
-        self.begin_range(&range.range)?;
-        let bounds = ReadBounds { cost_max: self.cost_left(), bytes_max: RANGE_BYTES_MAX };
+    fn range(
+        &mut self,
+        keys: &impl Keys,
+        range: &RangeRequest,
+        header: Revision,
+        budget: &Budget,
+    ) -> Result<RangeResponse, ReadError> {
+        self.begin_range(&range.range, budget)?;
+        let bounds = ReadBounds { cost_max: budget.left(), bytes_max: RANGE_BYTES_MAX };
         let Answer { response, cost } = range::read(keys, range, header, bounds)?.ok_or(Rejection::RequestTooLarge)?;
         let answer_bytes: usize = response.kvs.iter().map(|kv| kv.key.len() + kv.value.len()).sum();
         if self.answer_bytes > 0 && self.answer_bytes + answer_bytes > ANSWER_BYTES_MAX {
@@ -92,26 +90,21 @@ impl TxnCost {
         self.answer_bytes += answer_bytes;
         // Counting the keys of an older revision can take as long as reading them.
         let counted = if range.revision > Revision::ZERO { response.count } else { 0 };
-        self.cost += cost.max(usize::try_from(counted).unwrap_or(usize::MAX));
-        if self.is_limited && range.range.is_wide() && (range.count_only || response.more) {
-            self.cost += COUNT_COST;
+        self.add(cost.max(usize::try_from(counted).unwrap_or(usize::MAX)), budget);
+        if range.range.is_wide() && (range.count_only || response.more) {
+            budget.spend(COUNT_COST);
         }
         Ok(response)
     }
 }
 
 /// Executes a transaction, or refuses it as a whole. If it writes, [`answer_past`] has to complete the response.
-/// `is_limited` marks a write of a user other than root.
-pub(crate) fn execute(
-    batch: &mut WriteBatch<'_>,
-    txn: &TxnRequest,
-    is_limited: bool,
-) -> Result<TxnResponse, ReadError> {
+pub(crate) fn execute(batch: &mut WriteBatch<'_>, txn: &TxnRequest) -> Result<TxnResponse, ReadError> {
     let has_inner = txn.success.iter().chain(&txn.failure).any(|op| matches!(op, Op::Txn(_)));
     if has_inner || txn.ranges().filter(|range| range.is_wide()).count() > 1 {
         batch.record_scans();
     }
-    let mut spent = TxnCost { is_limited, ..TxnCost::default() };
+    let mut spent = TxnCost::default();
     let path = Path::choose(batch, txn, &mut spent)?;
     path.check(batch, &mut spent)?;
     let mut response = path.execute(batch, &mut spent, txn.is_read_only())?;
@@ -137,7 +130,9 @@ fn answer_past_within(
         match pair {
             (Op::Range(range), OpResponse::Range(answer)) if range.revision > Revision::ZERO => {
                 let read = view.resolve(range.revision).map_err(ReadError::from);
-                match read.and_then(|at| spent.range(&KeysAt { view, at }, range, answer.revision)) {
+                match read
+                    .and_then(|at| spent.range(&KeysAt { view, at }, range, answer.revision, &Budget::unlimited()))
+                {
                     Ok(found) => *answer = found,
                     Err(ReadError::Rejected(_)) => {}
                     Err(ReadError::Fault(fault)) => return Err(fault),
@@ -205,11 +200,11 @@ impl<'a> Path<'a> {
             spent.begin(batch)?;
             responses.push(match op {
                 Op::Range(range) if range.revision <= Revision::ZERO => {
-                    OpResponse::Range(spent.range(&*batch, range, batch.header())?)
+                    OpResponse::Range(spent.range(&*batch, range, batch.header(), batch.budget())?)
                 }
                 Op::Range(range) if is_read_only => {
                     let (view, at) = (batch.view(), range.revision);
-                    OpResponse::Range(spent.range(&KeysAt { view, at }, range, batch.header())?)
+                    OpResponse::Range(spent.range(&KeysAt { view, at }, range, batch.header(), batch.budget())?)
                 }
                 Op::Range(_) => {
                     let unread = RangeResponse { revision: batch.header(), more: true, ..RangeResponse::default() };
@@ -217,11 +212,10 @@ impl<'a> Path<'a> {
                 }
                 Op::Put(put) => OpResponse::Put(batch.put(put)?),
                 Op::Delete(delete) => {
-                    spent.begin_range(&delete.range)?;
+                    spent.begin_range(&delete.range, batch.budget())?;
                     let response = batch.delete(delete)?;
                     if delete.range.is_wide() {
-                        let deleted = usize::try_from(response.deleted).unwrap_or_default();
-                        spent.cost += batch.take_cost() + if spent.is_limited { DELETE_COST * deleted } else { 0 };
+                        spent.cost += batch.take_cost();
                     }
                     OpResponse::Delete(response)
                 }
@@ -251,15 +245,13 @@ fn holds(batch: &WriteBatch<'_>, compare: &Compare, spent: &mut TxnCost) -> Resu
             None => holds_for_absent(compare),
         }),
         range => {
-            spent.begin_range(range)?;
+            spent.begin_range(range, batch.budget())?;
             let mut is_empty = true;
             for found in batch.scan(range) {
                 is_empty = false;
                 let kv = found?.into_kv()?;
-                spent.cost += cost(&kv);
-                if spent.cost_left() == 0 {
-                    return Err(Rejection::RequestTooLarge.into());
-                }
+                spent.add(cost(&kv), batch.budget());
+                batch.budget().check()?;
                 if !holds_for(&kv, compare) {
                     return Ok(false);
                 }

@@ -15,6 +15,7 @@ use model::{
 };
 use parking_lot::RwLock;
 
+use crate::apply::budget::{Budget, DELETE_COST};
 use crate::copies::Copies;
 use crate::facts::lease::LeaseTable;
 use crate::layers::ReadView;
@@ -30,10 +31,6 @@ use crate::{DataSize, Fault, ReadError};
 /// Number of keys up to which a linear search is used. Most commands have fewer, and an index costs more than that
 /// search.
 const UNINDEXED_MAX: usize = if cfg!(test) { 2 } else { 16 };
-
-/// Maximum [weight](DataSize::weight) of the wide deletes in one write of a user other than root. Members apply a lower limit before they
-/// propose the write, but its ranges can grow while it waits.
-const LIMITED_DELETES_MAX: i64 = if cfg!(test) { 1_000 } else { 150_000 };
 
 /// The writes of one command.
 pub(crate) struct WriteBatch<'a> {
@@ -58,8 +55,7 @@ pub(crate) struct WriteBatch<'a> {
     cost: Cell<usize>,
     /// The cost from which a recipe is refused.
     cost_max: usize,
-    /// [Weight](DataSize::weight) of the data that wide deletes may still remove.
-    deletes_left: i64,
+    budget: Budget,
     granted: Vec<Granted>,
     ended: Vec<LeaseId>,
     /// The same leases, for searches.
@@ -103,7 +99,7 @@ impl<'a> WriteBatch<'a> {
             records_scans: false,
             cost: Cell::new(0),
             cost_max: COST_MAX,
-            deletes_left: i64::MAX,
+            budget: Budget::unlimited(),
             granted: Vec::new(),
             ended: Vec::new(),
             ending: BTreeSet::new(),
@@ -114,6 +110,15 @@ impl<'a> WriteBatch<'a> {
     /// Sets the time of the command's proposal.
     pub(crate) fn proposed_at(self, now_ms: u64) -> Self {
         Self { now_ms, ..self }
+    }
+
+    /// Sets the budget of the command.
+    pub(crate) fn within(self, budget: Budget) -> Self {
+        Self { budget, ..self }
+    }
+
+    pub(crate) const fn budget(&self) -> &Budget {
+        &self.budget
     }
 
     /// Makes each scan record what it reads, because the same range may be read often.
@@ -237,7 +242,9 @@ impl<'a> WriteBatch<'a> {
         Ok(found)
     }
 
+    /// Counts the [cost] of a read, also in the budget.
     pub(crate) fn charge(&self, cost: usize) {
+        self.budget.spend(cost);
         self.cost.set(self.cost.get() + cost);
     }
 
@@ -251,30 +258,14 @@ impl<'a> WriteBatch<'a> {
         self.cost_max = cost_max;
     }
 
-    /// Limits the wide deletes to those that a user other than root may make.
-    pub(crate) const fn limit_deletes(&mut self) {
-        self.deletes_left = LIMITED_DELETES_MAX;
-    }
-
-    /// [Weight](DataSize::weight) of the keys that the command has written or deleted so far.
-    pub(crate) fn written_weight(&self) -> i64 {
-        let weight = |kv: &KeyValue| DataSize::of(kv).weight();
-        self.events.iter().map(|event| weight(&event.kv).max(event.previous.as_ref().map_or(0, weight))).sum()
-    }
-
-    /// The [cost] of a recipe so far.
-    pub(crate) const fn spent(&self) -> usize {
-        self.cost.get()
-    }
-
     /// The [cost] that a recipe may still have.
-    pub(crate) const fn cost_left(&self) -> usize {
-        self.cost_max.saturating_sub(self.cost.get())
+    pub(crate) fn cost_left(&self) -> usize {
+        self.cost_max.saturating_sub(self.cost.get()).min(self.budget.left())
     }
 
     /// Refuses to go on after a recipe has read too much.
     pub(crate) fn check_cost(&self) -> Result<(), Rejection> {
-        if self.cost.get() > self.cost_max { Err(Rejection::RequestTooLarge) } else { Ok(()) }
+        if self.cost.get() > self.cost_max { Err(Rejection::RequestTooLarge) } else { self.budget.check() }
     }
 
     pub(crate) fn lease_ttl(&self, id: LeaseId) -> Option<i64> {
@@ -361,18 +352,14 @@ impl<'a> WriteBatch<'a> {
             KeyRange::Single(key) => self.get(key)?.into_iter().for_each(|victim| self.delete_live(victim)),
             range => {
                 let (revision, mut copies) = (self.revision(), Copies::default());
-                let mut left = self.deletes_left;
                 let mut events = Vec::with_capacity(self.space_for(range));
                 for found in self.scan(range) {
                     let victim = found?.into_owned_kv(&mut copies)?;
-                    self.charge(cost(&victim));
-                    left -= DataSize::of(&victim).weight();
-                    if left < 0 {
-                        return Err(Rejection::RequestTooLarge.into());
-                    }
+                    self.cost.set(self.cost.get() + cost(&victim));
+                    self.budget.spend(DELETE_COST * DataSize::of(&victim).units());
+                    self.budget.check()?;
                     events.push(delete_event(victim, revision));
                 }
-                self.deletes_left = left;
                 self.add_run(events);
                 self.deleted.clear(range);
             }
@@ -403,7 +390,7 @@ impl<'a> WriteBatch<'a> {
         match self.view.shared.key_counts.read().size_within(range).keys {
             0 => 0,
             // Two further blocks can lie partly in the range.
-            keys => usize::try_from(self.deletes_left.min(keys + 2 * BLOCK_KEYS_MAX)).unwrap_or(0),
+            keys => usize::try_from(keys + 2 * BLOCK_KEYS_MAX).unwrap_or(0).min(self.budget.left() / DELETE_COST),
         }
     }
 

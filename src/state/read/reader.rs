@@ -181,7 +181,7 @@ impl Reader {
     pub fn read_txn(&self, request: &TxnRequest) -> Result<TxnResponse, ReadError> {
         assert!(request.is_read_only(), "a transaction that writes goes through the log");
         let view = self.view();
-        txn::execute(&mut WriteBatch::new(&view, &view.shared.leases), request, false)
+        txn::execute(&mut WriteBatch::new(&view, &view.shared.leases), request)
     }
 
     /// Answers the ranges of a given revision in a transaction that has written: the machine leaves them out. An answer

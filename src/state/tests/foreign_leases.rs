@@ -82,12 +82,27 @@ fn a_stored_answer_names_only_a_session_of_its_client_and_its_namespace() {
 }
 
 #[test]
+fn guards_share_the_budget_of_their_command() {
+    let (mut rig, user) = (secured(), subject("u", &READ_WRITE, "/a/"));
+    let token = rig.reader().revision().next();
+    for number in 0..240 {
+        run(&mut rig, &user, put(&format!("/a/locks/x/{number}"), "")).unwrap();
+        run(&mut rig, &user, put(&format!("/a/data/{}/{number}", number % 2), "")).unwrap();
+    }
+    let guards = recipes::encode_guards(&[recipes::Guard { prefix: bytes("/a/locks/x/"), token }]).unwrap();
+    let guarded = |command| Command::Guarded { guards: guards.clone(), command: Box::new(command) };
+    assert_eq!(run(&mut rig, &user, guarded(delete("/a/data/0/", "/a/data/00"))), Err(Rejection::RequestTooLarge));
+    run(&mut rig, &user, delete("/a/data/", "/a/data0")).unwrap();
+    run(&mut rig, &user, guarded(put("/a/data/small", ""))).unwrap();
+}
+
+#[test]
 fn a_large_delete_shares_its_limit_with_the_lease_that_it_ends() {
     let (mut rig, user) = (secured(), subject("u", &READ_WRITE, "/a/"));
     let session = Session::New(OpenSession { lease: LeaseId::new(1), ttl: 60, record: None });
     let claim = lock("/a/locks/x/", session, Enqueue::Enqueue { waiting_max: None });
     run(&mut rig, &user, Command::Recipe(recipes::Command::Claim(claim).encode())).unwrap();
-    for number in 0..300 {
+    for number in 0..80 {
         run(&mut rig, &user, put_leased(&format!("/a/own/{number}"), 1)).unwrap();
         run(&mut rig, &user, put(&format!("/a/locks/y{number}"), "")).unwrap();
     }
