@@ -80,10 +80,10 @@ pub(crate) fn has_ranges(command: &Command) -> bool {
     sum_of_ranges(command, &|range| i64::from(range.is_wide())) > 0
 }
 
-/// Size of the end of a lease. The end of a small lease is long too if it chooses among many candidates or claims.
+/// Size of the end of a lease. The end of a small lease is larger if it chooses among many candidates or claims.
 pub(crate) fn size_of_end(reader: &Reader, id: LeaseId) -> i64 {
     let size = reader.size_on_lease(id).weight();
-    if size < LONG && reader.end_examines_long_lines(id) { LONG } else { size }
+    if size < LONG { size.max(LONG * reader.lines_per_mille_of_end(id) / 1000) } else { size }
 }
 
 /// Whether a write scans garbage that the store is about to remove. It is long then, regardless of its size.

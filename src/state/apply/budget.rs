@@ -16,6 +16,10 @@ pub(crate) const COMMAND_COST_MAX: usize = COST_MAX - COST_MAX / 5;
 /// Cost of each unit of a line's [weight](crate::DataSize::weight). The member reads the key, and also sorts it into the index.
 pub(crate) const LINE_COST: usize = 2;
 
+/// Cost of each line in addition to that of its keys: it searches each table of the store. The largest lock set has 192 lines, and one
+/// of them can have 100,000 claims.
+pub(crate) const LINE_SEARCH_COST: usize = if cfg!(test) { 4 } else { 250 };
+
 /// Cost of each unit of the [weight](crate::DataSize::weight) of deleted data.
 pub(crate) const DELETE_COST: usize = 3;
 
@@ -40,6 +44,10 @@ impl Budget {
 
     pub(crate) fn spend(&self, cost: usize) {
         self.0.set(self.left().saturating_sub(cost));
+    }
+
+    pub(crate) fn refund(&self, cost: usize) {
+        self.0.set(self.left().saturating_add(cost));
     }
 
     /// Refuses a command that has used up its budget.

@@ -59,17 +59,26 @@ const ELECTION_WEIGHT: i64 = CANDIDATES_WEIGHT_MAX / 1000;
 /// The sessions of the next leaders, by the keys of the leaderships.
 type Succession = BTreeMap<Bytes, LeaseId>;
 
-/// Whether the end of a lease with these keys examines long lines: the candidates of its elections, and the claims of its delayed locks.
-pub(crate) fn examines_long_lines(batch: &WriteBatch<'_>, lease: LeaseId, keys: &BTreeSet<Bytes>) -> bool {
+/// The estimated work for the lines that the end of a lease with these keys examines, in thousandths of [`LONG_LINES_WEIGHT`]. These lines
+/// are the candidates of its elections, and the claims of its delayed locks. The result is 1,000 only if they are certainly long.
+pub(crate) fn lines_per_mille(batch: &WriteBatch<'_>, lease: LeaseId, keys: &BTreeSet<Bytes>) -> i64 {
     // If the record cannot be read, the end fails too.
     let delay = lock_delay(batch, lease, keys).ok().flatten();
-    let mut lines =
-        keys.iter().filter_map(|key| sync::candidates_for(key).or_else(|| delay.as_ref()?.line_of(key, lease)));
-    let mut weight = 0;
-    lines.any(|line| {
-        weight += scan_weight(batch.view(), &KeyRange::prefix(line));
-        weight >= LONG_LINES_WEIGHT
-    })
+    let lines = keys.iter().filter_map(|key| sync::candidates_for(key).or_else(|| delay.as_ref()?.line_of(key, lease)));
+    let (shared, mut certain, mut possible) = (&batch.view().shared, 0, 0);
+    for line in lines {
+        let is_followed = shared.queue_heads.is_followed(&line);
+        let range = KeyRange::prefix(line);
+        certain += scan_weight(batch.view(), &range);
+        if certain >= LONG_LINES_WEIGHT {
+            return 1000;
+        }
+        // The first sum misses a line that is smaller than a block. Many such scans take long too.
+        if !is_followed {
+            possible += SEARCH_WEIGHT + shared.key_counts.read().size_around(&range).weight();
+        }
+    }
+    ((certain + possible) * 1000 / LONG_LINES_WEIGHT).min(999)
 }
 
 /// Deletes the keys of a lease.

@@ -75,14 +75,20 @@ impl Queues {
         self.by_prefix.get(prefix).filter(|line| line.weight <= weight_max).ok_or(Rejection::RequestTooLarge.into())
     }
 
-    /// The available messages of a work queue in the state of `view`. Refuses a queue beyond [`FOLLOWED_MAX`], whether or not it is in memory.
+    /// The available messages of a work queue before the command of `batch`. Refuses a queue beyond [`FOLLOWED_MAX`] or beyond the command's
+    /// budget. A queue has the same cost whether or not it is in memory.
     pub(crate) fn available_messages(
         &mut self,
-        view: &ReadView,
+        batch: &WriteBatch<'_>,
         messages: &Bytes,
         holds: &Bytes,
     ) -> Result<&Queue, ReadError> {
-        let fits = |size: DataSize| size.keys <= FOLLOWED_MAX.keys && size.kib <= FOLLOWED_MAX.kib;
+        let (view, budget) = (batch.view(), batch.budget());
+        // The largest queue leaves enough of the budget to take a message.
+        let cost = |size: DataSize| usize::try_from(size.keys.max(size.kib)).unwrap_or(0) / 3 * 4;
+        let fits = |size: DataSize| {
+            size.keys <= FOLLOWED_MAX.keys && size.kib <= FOLLOWED_MAX.kib && cost(size) < budget.left()
+        };
         if self.messages.get(messages, holds).is_none() {
             let ranges = [messages, holds].map(|prefix| KeyRange::prefix(prefix.clone()));
             // The whole blocks are a part of the ranges, so the index would be too large too.
@@ -96,7 +102,11 @@ impl Queues {
             built?;
         }
         let (available, size) = self.messages.get(messages, holds).expect("it was built");
-        if fits(size) { Ok(available) } else { Err(Rejection::RequestTooLarge.into()) }
+        if !fits(size) {
+            return Err(Rejection::RequestTooLarge.into());
+        }
+        budget.spend(cost(size));
+        Ok(available)
     }
 
     /// Updates all indexes by the events of a command that was proposed at `now_ms`.

@@ -13,9 +13,9 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use model::{Identity, KeyRange, KeyValue, LeaseId, PutRequest, Rejection, Revision, Right, Rights};
-use recipes::{Ledger, Owner, Queue, contender_key};
+use recipes::{Ledger, Owner, Queue, RECORDS_MAX, contender_key};
 
-use crate::apply::budget::LINE_COST;
+use crate::apply::budget::{LINE_COST, LINE_SEARCH_COST};
 use crate::apply::queues::{LINE_WEIGHT_MAX, Queues};
 use crate::apply::write_batch::WriteBatch;
 use crate::facts::auth::Auth;
@@ -95,10 +95,19 @@ impl Ledger for BatchLedger<'_, '_> {
         self.caller.rights.may(Right::Read, &KeyRange::prefix(prefix.clone()))?;
         // A line costs the same whether or not this member has it in memory.
         let is_charged = self.charged_lines.as_mut().is_some_and(|charged| charged.insert(prefix.clone()));
+        if is_charged {
+            self.batch.charge(LINE_SEARCH_COST);
+            self.batch.check_cost()?;
+        }
         let weight_max = if is_charged { (self.batch.cost_left() / LINE_COST) as i64 } else { LINE_WEIGHT_MAX };
         let line = self.queues.get(self.batch, prefix, weight_max)?;
         if is_charged {
-            self.batch.charge(LINE_COST * usize::try_from(line.weight).unwrap_or(0));
+            let weight = usize::try_from(line.weight).unwrap_or(0);
+            self.batch.charge(LINE_COST * weight);
+            // Only the stored answers are read as the member. They must not stop the largest barrier or work queue.
+            if self.caller.rights.is_all() {
+                self.batch.budget().refund(LINE_COST * weight.min(RECORDS_MAX));
+            }
         }
         Ok(&line.queue)
     }
@@ -107,7 +116,7 @@ impl Ledger for BatchLedger<'_, '_> {
         for prefix in [messages, holds] {
             self.caller.rights.may(Right::Read, &KeyRange::prefix(prefix.clone()))?;
         }
-        self.queues.available_messages(self.batch.view(), messages, holds)
+        self.queues.available_messages(self.batch, messages, holds)
     }
 
     /// Refuses a foreign session to every client. A user whose rights are only to read and to write needs no other

@@ -47,11 +47,11 @@ struct TxnCost {
 
 impl TxnCost {
     /// Refuses another condition or operation after too much was read. In the budget, keys that were read one by one count
-    /// twice, because the transaction can write them again.
+    /// three times: a large value takes longer to read, and the transaction can write it again.
     fn begin(&mut self, batch: &WriteBatch<'_>) -> Result<(), Rejection> {
         let singles = batch.take_cost();
         self.singles_cost += singles;
-        batch.budget().spend(singles);
+        batch.budget().spend(2 * singles);
         if self.singles_cost > SINGLES_COST_MAX { Err(Rejection::RequestTooLarge) } else { batch.budget().check() }
     }
 

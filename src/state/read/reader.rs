@@ -161,12 +161,13 @@ impl Reader {
         self.shared.load().leases.read().size(id)
     }
 
-    /// Whether the end of a lease examines long lines of locks or elections. The call takes time in proportion to the keys of the lease.
+    /// The estimated work for the lines of locks and elections that the end of a lease examines, from 0 to 1,000 for long lines. The
+    /// call takes time in proportion to the keys of the lease.
     #[must_use]
-    pub fn end_examines_long_lines(&self, id: LeaseId) -> bool {
+    pub fn lines_per_mille_of_end(&self, id: LeaseId) -> i64 {
         let view = self.view();
         let keys = view.shared.leases.read().keys(id);
-        keys.is_some_and(|keys| expiry::examines_long_lines(&WriteBatch::new(&view, &view.shared.leases), id, &keys))
+        keys.map_or(0, |keys| expiry::lines_per_mille(&WriteBatch::new(&view, &view.shared.leases), id, &keys))
     }
 
     /// Answers a read-only transaction at one revision.

@@ -1,7 +1,8 @@
 //! A tenant cannot change the leases of other clients through recipes, or take the right to renew them.
 
 use bytes::Bytes;
-use model::{Command, Identity, LeaseId, PutRequest, Rejection, Right};
+use model::{Command, Identity, LeaseId, Op, PutRequest, Rejection, Right, TxnRequest};
+use recipes::sync::{Arrive, Take};
 use recipes::{
     Enqueue, Idempotent, IdempotentOutcome, OpenSession, Proclaim, Session, SessionRecord, ValueMetadata, contender_key,
 };
@@ -94,6 +95,75 @@ fn guards_share_the_budget_of_their_command() {
     assert_eq!(run(&mut rig, &user, guarded(delete("/a/data/0/", "/a/data/00"))), Err(Rejection::RequestTooLarge));
     run(&mut rig, &user, delete("/a/data/", "/a/data0")).unwrap();
     run(&mut rig, &user, guarded(put("/a/data/small", ""))).unwrap();
+}
+
+#[test]
+fn a_work_queue_shares_the_budget_with_guards_whether_or_not_it_is_in_memory() {
+    let (mut rig, user) = (secured(), subject("u", &READ_WRITE, "/a/"));
+    run(&mut rig, &user, grant(1)).unwrap();
+    let token = rig.reader().revision().next();
+    for (folder, keys) in [("locks/x", 120), ("m", 450)] {
+        for number in 0..keys {
+            run(&mut rig, &user, put(&format!("/a/{folder}/{number}"), "")).unwrap();
+        }
+    }
+    let [messages, holds, dead, attempts_max] = ["/a/m/", "/a/h/", "/a/d/", "/a/attempts"].map(bytes);
+    let take = Take { messages, holds, dead, attempts_max, session: Session::Existing(LeaseId::new(1)) };
+    let take = Command::Recipe(recipes::Command::Take(take).encode());
+    let guards = recipes::encode_guards(&[recipes::Guard { prefix: bytes("/a/locks/x/"), token }]).unwrap();
+    for _ in 0..2 {
+        let guarded = Command::Guarded { guards: guards.clone(), command: Box::new(take.clone()) };
+        assert_eq!(run(&mut rig, &user, guarded), Err(Rejection::RequestTooLarge));
+        run(&mut rig, &user, take.clone()).unwrap();
+    }
+}
+
+#[test]
+fn each_line_of_a_claim_has_the_cost_of_a_search() {
+    let (mut rig, user) = (secured(), subject("u", &READ_WRITE, "/a/"));
+    let lines: Vec<String> = (0..64).map(|number| format!("/a/locks/{number}/")).collect();
+    for (line, name) in lines.iter().flat_map(|line| ["x", "y"].map(|name| (line, name))) {
+        run(&mut rig, &user, put(&format!("{line}{name}"), "")).unwrap();
+    }
+    let claim = |lines: &[String]| {
+        let places = lines.iter().map(|line| recipes::Place::Mutex { prefix: bytes(line) }).collect();
+        let one = lock("", Session::New(session("a", 1)), Enqueue::TryOnly);
+        let claim = recipes::Claim { places, record: Some(bytes("/a/sets/s/1")), ..one };
+        Command::Recipe(recipes::Command::Claim(claim).encode())
+    };
+    assert_eq!(run(&mut rig, &user, claim(&lines)), Err(Rejection::RequestTooLarge));
+    run(&mut rig, &user, claim(&lines[..32])).unwrap();
+}
+
+#[test]
+fn a_transaction_rewrites_few_large_values() {
+    let (mut rig, user) = (secured(), subject("u", &READ_WRITE, "/a/"));
+    let keys = ["/a/1", "/a/2", "/a/3"];
+    for key in keys {
+        run(&mut rig, &user, put(key, &"v".repeat(30 * 1024))).unwrap();
+    }
+    let rewrite = |keys: &[&str]| {
+        let rewrite = |key: &&str| Op::Put(PutRequest { ignore_value: true, ..put_request(key, "") });
+        Command::Txn(TxnRequest { success: keys.iter().map(rewrite).collect(), ..TxnRequest::default() })
+    };
+    assert_eq!(run(&mut rig, &user, rewrite(&keys)), Err(Rejection::RequestTooLarge));
+    run(&mut rig, &user, rewrite(&keys[..2])).unwrap();
+}
+
+#[test]
+fn the_stored_answers_of_a_user_do_not_stop_the_trip_of_a_large_barrier() {
+    let (mut rig, user) = (secured(), subject("u", &READ_WRITE, "/a/"));
+    let arrive = |lease| {
+        let session = Session::New(OpenSession { lease: LeaseId::new(lease), ttl: 60, record: None });
+        recipes::Command::Arrive(Arrive { prefix: bytes("/a/barrier/"), session, parties: 2, generation: None })
+    };
+    run(&mut rig, &user, Command::Recipe(arrive(1).encode())).unwrap();
+    for number in 0..80 {
+        run(&mut rig, &user, put_leased(&format!("/a/own/{number}"), 1)).unwrap();
+        run(&mut rig, &Identity::cluster(), put(&format!("/a/_requests/u/{number}"), "")).unwrap();
+    }
+    once(&mut rig, &user, "/a/_requests/u/last", arrive(2));
+    assert!(!rig.reader().has_lease(LeaseId::new(1)));
 }
 
 #[test]

@@ -266,7 +266,7 @@ fn the_state_machine_limits_the_writes_of_users_other_than_root() {
 fn the_state_machine_limits_one_wide_delete_of_a_user() {
     let (mut rig, user) = (secured(), subject("u", &[Right::Read, Right::Write], "/pay/"));
     for key in ["/pay/1", "/pay/2", "/pay/3", "/pay/4"] {
-        ok(&mut rig, &user, put(key, &"v".repeat(260 * 1024)));
+        ok(&mut rig, &user, put(key, &"v".repeat(80 * 1024)));
     }
     let in_txn = Command::Txn(txn(vec![Op::Delete(delete_request("/pay/", "/pay0"))]));
     for all in [delete("/pay/", "/pay0"), in_txn] {
@@ -436,7 +436,7 @@ fn one_delete_of_a_user_ends_leases_with_a_limited_number_of_keys() {
     let mut rig = secured();
     let user = subject("u", &[Right::Read, Right::Write], "/pay/");
     // Each session has 2 keys, and counts as 4 more.
-    for session in 1..=17 {
+    for session in 1..=16 {
         ok(&mut rig, &user, acquire(new_session(session)));
     }
     let all = || delete(LOCK, "/pay/locks/orders0");

@@ -331,7 +331,18 @@ fn the_end_of_a_session_examines_the_lines_of_its_leaderships_and_of_its_delayed
     for number in 0..200 {
         rig.apply([put(&format!("/a/priority-elections/e/candidates/other{number}"), "")]);
     }
-    assert_eq!([1, 2, 3, 4].map(|lease| rig.reader().end_examines_long_lines(id(lease))), [true, false, true, false]);
+    assert_eq!([1, 2, 3].map(|lease| rig.reader().lines_per_mille_of_end(id(lease))), [1000, 0, 1000]);
+    assert!(rig.reader().lines_per_mille_of_end(id(4)) < 100);
+}
+
+#[test]
+fn short_lines_add_to_the_end_of_a_session_if_they_are_not_in_memory() {
+    let mut rig = Rig::in_memory();
+    rig.apply([open(1, DELAYED), claim(1, &["x"])]);
+    let in_memory = rig.reader().lines_per_mille_of_end(id(1));
+    rig.flush();
+    rig.restart();
+    assert!((in_memory + 1..1000).contains(&rig.reader().lines_per_mille_of_end(id(1))));
 }
 
 #[test]
