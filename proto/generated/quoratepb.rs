@@ -495,7 +495,7 @@ pub mod renew_leases_response {
 /// Renewed leases.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RenewedLeases {
-    /// The TTL of each lease in seconds, in the order of the request. 0: there is no such lease.
+    /// The TTL of each lease in seconds, in the order of the request. 0: there is no such lease. -1: ask again.
     #[prost(int64, repeated, tag = "1")]
     pub ttls: ::prost::alloc::vec::Vec<i64>,
 }

@@ -194,9 +194,6 @@ pub enum ReadIndexError {
     /// The deadline passed: too few members answered, or this one is behind.
     #[error("timed out")]
     Timeout,
-    /// Too many reads are waiting.
-    #[error("too many requests")]
-    TooManyRequests,
     /// This member is shutting down.
     #[error("stopped")]
     Stopped,

@@ -45,7 +45,7 @@ pub use execution::{Execution, SyncDelay};
 pub use fault::OnFault;
 pub use handle::{Handle, RaftStatus};
 pub use leader::leadership::Leadership;
-pub use leader::lease_authority::{LeaseAuthority, NotLeading};
+pub use leader::lease_authority::{KeepaliveResult, LeaseAuthority, NotLeading};
 pub use leader::transfer::TransferError;
 pub use log::opened_log::{LogPlace, OpenedLog};
 pub use log::owner::Owner;

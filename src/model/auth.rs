@@ -124,6 +124,8 @@ pub enum AuthCommand {
     },
 }
 
+pub(crate) const GRANT_TOKEN: u8 = 13;
+
 wire! { AuthCommand:
     1 => Enable,
     2 => Disable,
@@ -137,7 +139,7 @@ wire! { AuthCommand:
     10 name => RoleDelete { name },
     11 role permission => RoleGrantPermission { role, permission },
     12 role range => RoleRevokePermission { role, range },
-    13 user token auth_revision => GrantToken { user, token, auth_revision },
+    GRANT_TOKEN user token auth_revision => GrantToken { user, token, auth_revision },
 }
 
 wire!(Permission { access, range });

@@ -13,6 +13,7 @@ use std::sync::Arc;
 
 use bytes::{BufMut, Bytes, BytesMut};
 
+use crate::auth::GRANT_TOKEN;
 use crate::wire::{CodecError, Wire, put_bytes};
 use crate::{
     Command, Compare, CompareResult, DeleteRequest, Grant, Identity, LeaseCheckpoint, Op, Operand, Proposal,
@@ -87,15 +88,22 @@ impl Proposal {
         is_known(*format).then(|| u64::from_le_bytes(id.try_into().expect("eight bytes")))
     }
 
-    /// Whether the proposal in `encoded` releases something that other clients may wait for: it ends a lease, saves the
-    /// remaining time of leases, or is a recipe for which `is_release` is true. Nothing is decoded.
+    /// Whether the proposal in `encoded` releases something that other clients may wait for: it ends or shortens
+    /// a lease, or is a recipe for which `is_release` is true. Nothing is decoded.
     #[must_use]
     pub fn is_release(encoded: &[u8], is_release: impl FnOnce(&[u8]) -> bool) -> bool {
         match command_of(encoded).and_then(<[u8]>::split_first) {
-            Some((&(LEASE_REVOKE | LEASE_EXPIRE | LEASE_CHECKPOINT | LEASE_SHORTEN), _)) => true,
+            Some((&(LEASE_REVOKE | LEASE_EXPIRE | LEASE_SHORTEN), _)) => true,
             Some((&RECIPE, rest)) => rest.get(LENGTH_BYTES..).is_some_and(is_release),
             Some(_) | None => false,
         }
+    }
+
+    /// Whether a keepalive or a login can wait for the proposal in `encoded`: it saves the remaining time of leases, or
+    /// grants a token. Only members create these commands. Nothing is decoded.
+    #[must_use]
+    pub fn is_vital(encoded: &[u8]) -> bool {
+        matches!(command_of(encoded), Some([LEASE_CHECKPOINT, ..] | [AUTH, GRANT_TOKEN, ..]))
     }
 }
 
@@ -119,6 +127,7 @@ fn after_bytes(encoded: &[u8]) -> Option<&[u8]> {
 const LEASE_REVOKE: u8 = 6;
 const LEASE_CHECKPOINT: u8 = 7;
 const RECIPE: u8 = 8;
+const AUTH: u8 = 10;
 const LEASE_EXPIRE: u8 = 11;
 const GUARDED: u8 = 12;
 const LEASE_SHORTEN: u8 = 15;
@@ -132,7 +141,7 @@ wire! { Command:
     LEASE_REVOKE id => LeaseRevoke { id },
     LEASE_CHECKPOINT checkpoints => LeaseCheckpoint(checkpoints),
     RECIPE payload => Recipe(payload),
-    10 change => Auth(change),
+    AUTH change => Auth(change),
     LEASE_EXPIRE id stay owner => LeaseExpire { id, stay, owner },
     GUARDED guards command: unguarded => Guarded { guards, command },
     13 id ttl => LeaseTtl { id, ttl },

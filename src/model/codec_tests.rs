@@ -278,7 +278,10 @@ fn a_release_is_recognised_without_decoding() {
         let revoke = of(user, Command::LeaseRevoke { id: LeaseId::new(6) });
         assert!(Proposal::is_release(&revoke, |_| false));
         let checkpoint = LeaseCheckpoint { id: LeaseId::new(6), remaining: 0 };
-        assert!(Proposal::is_release(&of(user, Command::LeaseCheckpoint(vec![checkpoint])), |_| false));
+        assert!(Proposal::is_vital(&of(user, Command::LeaseCheckpoint(vec![checkpoint]))));
+        let login = AuthCommand::GrantToken { user: "bob".to_owned(), token: TokenDigest([7; 32]), auth_revision: 1 };
+        assert!(Proposal::is_vital(&of(user, Command::Auth(login))));
+        assert!(!Proposal::is_vital(&revoke) && !Proposal::is_vital(&of(user, Command::Auth(AuthCommand::Enable))));
         for cut in 0..revoke.len() {
             assert!(!Proposal::is_release(&revoke[..cut.min(revoke.len() - 9)], |_| true), "cut at {cut}");
         }

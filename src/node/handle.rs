@@ -488,7 +488,6 @@ impl Handle {
             counter.fetch_add(1, Ordering::Relaxed);
             match error {
                 ReadIndexError::NoLeader => Unavailable::NoLeader,
-                ReadIndexError::TooManyRequests => Unavailable::TooManyRequests,
                 ReadIndexError::Timeout => Unavailable::Timeout,
                 ReadIndexError::Stopped => Unavailable::Stopped,
             }

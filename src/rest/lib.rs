@@ -56,7 +56,7 @@ use axum::extract::{Request, State};
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{any, get};
-use node::Handle;
+use node::{Handle, KeyedSemaphore};
 
 use crate::state::{Rest, Shared};
 use config::counts_cache::CountsCache;
@@ -102,6 +102,7 @@ pub fn router(
         access_tokens: options.access_tokens.clone(),
         quota_usage: QuotaUsage::default(),
         tickets: Tickets::default(),
+        batch_renewals: KeyedSemaphore::new(session_batch::RENEWING_MAX),
         operations,
         lists,
         work,

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use api::{AccessTokens, Draining, FencingKeys, Paces, Requests, UserRates};
 use bytes::Bytes;
 use model::{Identity, KeyRange, KeyValue, RangeRequest, RangeResponse, Revision};
-use node::{Error, Handle, MemoryReservation};
+use node::{Error, Handle, KeyedSemaphore, MemoryReservation};
 use recipes::ResourceKind;
 use tokio::task::yield_now;
 
@@ -48,6 +48,8 @@ pub(crate) struct Shared {
     pub(crate) access_tokens: Option<AccessTokens>,
     pub(crate) quota_usage: QuotaUsage,
     pub(crate) tickets: Tickets,
+    /// The places of each user for the sessions in its batches of keepalives.
+    pub(crate) batch_renewals: KeyedSemaphore,
     pub(crate) operations: Operations,
     pub(crate) lists: BTreeMap<ResourceKind, ReadFields>,
     pub(crate) work: BTreeMap<String, Work>,

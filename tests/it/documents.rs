@@ -340,6 +340,8 @@ const BOUNDS: &[(&str, &str, &[&str])] = &[
         "src/config/port.rs",
         &["MAX_REQUESTS_PER_SECOND_PER_USER\", default_value_t = 0)"],
     ),
+    ("logins of one user at a time", "src/api/auth/logins.rs", &["LOGINS_MAX: usize = 16;"]),
+    ("sessions that the batches of one user", "src/rest/sessions/keepalives.rs", &["RENEWING_MAX: usize = 8_000;"]),
     ("logins of one address at a time | 16", "src/api/auth/logins.rs", &["LOGINS_MAX: usize = 16;"]),
     (
         "deleted data that the store has not removed yet | 200,000 keys",

@@ -4,6 +4,8 @@
 //! A probable guess waits behind other logins. That is a login of a user who has failed several times recently, or from
 //! an address that has failed, unless the user has logged in from that address before. So guesses from many addresses
 //! delay only each other. An address that has failed has only one guess in the queue, so such addresses take turns.
+//!
+//! Each user has a few places in the first queue, so a user with many addresses cannot fill it with correct passwords.
 
 use std::collections::{HashMap, HashSet};
 use std::hash::{BuildHasher, RandomState};
@@ -19,7 +21,7 @@ use tokio::time::Instant;
 
 use crate::connection::admission::network;
 
-/// Maximum number of passwords of one address that are queued or being checked.
+/// Maximum number of passwords of one address that are queued or being checked. One user has as many in the first queue.
 const LOGINS_MAX: usize = 16;
 
 /// Number of logins of one user that may fail, or be in progress, before further ones count as guesses. People mistype.
@@ -45,6 +47,8 @@ struct Shared {
     places: KeyedSemaphore,
     /// The one place of each address in the queue of probable guesses.
     turns: KeyedSemaphore,
+    /// The places of each user in the first queue.
+    user_places: KeyedSemaphore,
     state: Mutex<State>,
 }
 
@@ -70,7 +74,7 @@ struct Failures(HashMap<u64, (u32, Instant)>);
 pub(crate) struct Login {
     all: Logins,
     _place: OwnedSemaphorePermit,
-    /// The turn of its address, if it is a probable guess.
+    /// The turn of its address if it is a probable guess, or else the place of its user.
     turn: Option<OwnedSemaphorePermit>,
     priority: LoginPriority,
     user: u64,
@@ -88,20 +92,23 @@ pub(crate) fn is_login(path: &str) -> bool {
 impl Default for Logins {
     fn default() -> Self {
         let (places, turns) = (KeyedSemaphore::new(LOGINS_MAX), KeyedSemaphore::new(1));
-        Self(Arc::new(Shared { places, turns, state: Mutex::default() }))
+        Self(Arc::new(Shared { places, turns, user_places: KeyedSemaphore::new(LOGINS_MAX), state: Mutex::default() }))
     }
 }
 
 impl Logins {
     /// Begins a login of `user`. Waits until its address has a free place. If its address has failed, a probable guess
-    /// also waits for the earlier guesses of that address.
+    /// also waits for the earlier guesses of that address. Other logins wait until their user has a free place.
     pub(crate) async fn begin(&self, LoginFrom(address): LoginFrom, user: &str) -> Login {
         let key = network(address).to_string().into();
         let place = self.0.places.of(&key).acquire_owned().await.expect("the semaphore is never closed");
         let mut login = self.count(address, user, place);
-        if login.priority == LoginPriority::Low && self.0.state.lock().failed.count(login.address) > 0 {
-            login.turn = Some(self.0.turns.of(&key).acquire_owned().await.expect("the semaphore is never closed"));
-        }
+        let turns = match login.priority {
+            LoginPriority::High => self.0.user_places.of(&login.user.to_string().into()),
+            LoginPriority::Low if self.0.state.lock().failed.count(login.address) > 0 => self.0.turns.of(&key),
+            LoginPriority::Low => return login,
+        };
+        login.turn = Some(turns.acquire_owned().await.expect("the semaphore is never closed"));
         login
     }
 
@@ -239,6 +246,18 @@ mod tests {
         let logins = Logins::default();
         let begin = |user: usize| logins.begin(from("10.0.0.1"), &user.to_string()).now_or_never();
         assert_eq!((0..).map_while(begin).collect::<Vec<_>>().len(), LOGINS_MAX);
+    }
+
+    #[tokio::test]
+    async fn correct_passwords_of_one_user_from_many_addresses_leave_room_for_others() {
+        let logins = Logins::default();
+        let begin = |host: usize, user| logins.begin(from(&format!("10.0.0.{host}")), user).now_or_never();
+        for host in 0..40 {
+            begin(host, "alice").expect("a first login").succeed();
+        }
+        let flood: Vec<Login> = (0..40).map_while(|host| begin(host, "alice")).collect();
+        assert_eq!(flood.len(), LOGINS_MAX);
+        assert_eq!(begin(99, "bob").expect("a place for another user").priority(), LoginPriority::High);
     }
 
     #[test]

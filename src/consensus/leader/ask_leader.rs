@@ -9,8 +9,8 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout};
 
 use crate::handle::Handle;
-use crate::leader::keepalives::{Keepalive, KeepaliveResult};
-use crate::leader::lease_authority::{LeaseAuthority, NotLeading};
+use crate::leader::keepalives::Keepalive;
+use crate::leader::lease_authority::{KeepaliveResult, LeaseAuthority, NotLeading};
 use crate::own_task::send_to_shared;
 use crate::peers::time_left;
 

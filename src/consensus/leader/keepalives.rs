@@ -10,7 +10,7 @@ use proto::quoratepb::renew_leases_response::Outcome;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
-use crate::leader::lease_authority::NotLeading;
+use crate::leader::lease_authority::{KeepaliveResult, NotLeading};
 use crate::peers::{Peers, time_left};
 use crate::propose::batch::drain;
 
@@ -21,11 +21,11 @@ pub(crate) const KEEPALIVE_INBOX: usize = 8_192;
 const BATCH_MAX: usize = 4_096;
 
 /// Maximum number of concurrent calls. Few, so that keepalives gather meanwhile; more than one, because a call ends
-/// with the slowest of its leases, and an expired one waits for its end.
+/// with the slowest of its leases, and a lease with a checkpoint waits for a commit.
 const CALLS_MAX: usize = 4;
 
-/// The TTL in seconds, or none if the lease does not exist.
-pub(crate) type KeepaliveResult = Result<Option<i64>, NotLeading>;
+/// The TTL in the leader's answer for a lease that the follower must ask about again.
+pub(crate) const ASK_AGAIN: i64 = -1;
 
 /// A keepalive to send.
 pub(crate) struct Keepalive {
@@ -77,7 +77,7 @@ async fn call(peers: Peers, leader: MemberId, is_checked: bool, batch: Vec<Keepa
     let ttls = renewed.ok().filter(|ttls| ttls.len() == batch.len());
     let mut ttls = ttls.into_iter().flatten();
     for renewal in batch {
-        let renewed = ttls.next().map(|ttl| (ttl > 0).then_some(ttl)).ok_or(NotLeading);
+        let renewed = ttls.next().filter(|ttl| *ttl != ASK_AGAIN).map(|ttl| (ttl > 0).then_some(ttl)).ok_or(NotLeading);
         // The caller may have given up.
         let _ = renewal.answer.send(renewed);
     }

@@ -9,10 +9,13 @@ use proto::quoratepb::LeaseLife;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct NotLeading;
 
+/// The TTL of a renewed lease in seconds, or none if the lease does not exist.
+pub type KeepaliveResult = Result<Option<i64>, NotLeading>;
+
 /// Source of the remaining time of leases, if this member leads. Ask it through [`crate::Handle::ask_as_leader`].
 pub trait LeaseAuthority: Send + Sync {
-    /// Renews leases. Returns the TTL of each in seconds, or none if the lease does not exist.
-    fn renew(&self, ids: Vec<LeaseId>) -> BoxFuture<'static, Result<Vec<Option<i64>>, NotLeading>>;
+    /// Renews leases. Each lease has its own result, because the leases belong to different clients.
+    fn renew(&self, ids: Vec<LeaseId>) -> BoxFuture<'static, Vec<KeepaliveResult>>;
 
     /// Returns the remaining time of each lease; none if the lease does not exist.
     fn lives(&self, ids: Vec<LeaseId>) -> BoxFuture<'static, Result<Vec<Option<LeaseLife>>, NotLeading>>;

@@ -2,8 +2,8 @@
 //! applied here (Raft thesis 6.4; etcd's `linearizableReadLoop`).
 //!
 //! At most one question is in progress. Reads that arrive meanwhile share the next one, because an index confirmed for
-//! an earlier question may miss writes that were answered before they arrived. So a burst of reads costs two rounds,
-//! regardless of its size.
+//! an earlier question may miss writes that were answered before they arrived. So a burst of some thousand reads
+//! costs two rounds.
 //!
 //! `confirm_leader.rs` confirms the leader.
 
@@ -16,11 +16,13 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::handle::{Handle, ReadWaiter};
 use crate::leader::confirm_leader::{Confirmation, confirmed_by, vote_of};
+use crate::own_task::send_to_shared;
 use crate::propose::batch::drain;
 use crate::types::Vote;
 use crate::{Leadership, ReadIndexError};
 
-/// Maximum number of reads that wait for their round; further ones are refused.
+/// Maximum number of reads in the inbox. Further reads wait for room in their order. Keepalives and logins need a read
+/// index, so a refusal would let a flood of reads end the leases of other clients.
 pub(crate) const READ_INBOX: usize = 8_192;
 
 /// Maximum number of reads in one round.
@@ -59,13 +61,12 @@ impl Handle {
     /// The index for which a read must wait, confirmed after the call.
     pub(crate) async fn confirmed_index(&self, deadline: Instant) -> Result<u64, ReadIndexError> {
         let (reader, index) = oneshot::channel();
-        self.reads.try_send(reader).map_err(|refused| match refused {
-            mpsc::error::TrySendError::Full(_) => ReadIndexError::TooManyRequests,
-            mpsc::error::TrySendError::Closed(_) => ReadIndexError::Stopped,
-        })?;
-        match timeout_at(deadline, index).await {
-            Ok(Ok(answer)) => answer,
-            Ok(Err(_closed)) => Err(ReadIndexError::Stopped),
+        let answer = async {
+            send_to_shared(&self.reads, reader).await.ok()?;
+            index.await.ok()
+        };
+        match timeout_at(deadline, answer).await {
+            Ok(answer) => answer.unwrap_or(Err(ReadIndexError::Stopped)),
             Err(_elapsed) if *self.leadership().borrow() == Leadership::None => Err(ReadIndexError::NoLeader),
             Err(_elapsed) => Err(ReadIndexError::Timeout),
         }

@@ -22,6 +22,7 @@ use crate::error::MembersError;
 use crate::fault::FaultReport;
 use crate::handle::Handle;
 use crate::leader::confirm_leader::vote_of;
+use crate::leader::keepalives::ASK_AGAIN;
 use crate::leader::known_commit::KnownCommit;
 use crate::leader::lease_authority::{LeaseAuthority, NotLeading};
 use crate::membership::join_requests::{Applicant, NotAdmitted};
@@ -194,11 +195,11 @@ impl Service {
             if !request.is_checked && self.handle.applied.reader.is_auth_enabled() {
                 return future::ready(Err(NotLeading)).boxed();
             }
-            authority.renew(Vec::clone(&ids))
+            authority.renew(Vec::clone(&ids)).map(Ok).boxed()
         };
         let outcome = match self.ask_authority(timeout, renew).await {
             Ok(ttls) => {
-                let ttls = ttls.into_iter().map(Option::unwrap_or_default).collect();
+                let ttls = ttls.into_iter().map(|ttl| ttl.map_or(ASK_AGAIN, Option::unwrap_or_default)).collect();
                 Outcome::Renewed(pb::RenewedLeases { ttls })
             }
             Err(NotLeading) => Outcome::NotLeader(self.not_leader()),

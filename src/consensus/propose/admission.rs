@@ -4,6 +4,8 @@
 //! Proposals that release something have a reserve beyond the limit. If they were refused, other clients would wait for
 //! unused locks, and an overload would turn into claims of lost sessions that stay.
 //!
+//! A client can fill this reserve too. So the entries that keepalives and logins wait for have a second reserve.
+//!
 //! A proposal counts from its admission until its entry was applied or discarded, even if its client has given up: the
 //! entry is still in the pipeline.
 
@@ -14,7 +16,7 @@ use tokio::sync::Notify;
 
 use crate::ProposeError;
 
-/// The reserve as a fraction of the limit; at least one place.
+/// Each reserve as a fraction of the limit; at least one place.
 const RESERVE_PART: usize = 5;
 
 /// Kind of a proposal, which decides about its limit.
@@ -24,19 +26,29 @@ pub(crate) enum ProposalKind {
     Ordinary,
     /// A proposal that releases something, so it may also use the reserve.
     Release,
+    /// A proposal that a keepalive or a login waits for, so it may use both reserves.
+    Vital,
 }
 
 impl ProposalKind {
     /// Returns the kind of an encoded proposal.
     pub(crate) fn of(payload: &[u8]) -> Self {
-        if state::is_release(payload) { Self::Release } else { Self::Ordinary }
+        if model::Proposal::is_vital(payload) {
+            Self::Vital
+        } else if state::is_release(payload) {
+            Self::Release
+        } else {
+            Self::Ordinary
+        }
     }
 
     /// The part of `max` that it may use.
     const fn share(self, max: usize) -> usize {
+        let reserve = max / RESERVE_PART + 1;
         match self {
             Self::Ordinary => max,
-            Self::Release => max.saturating_add(max / RESERVE_PART).saturating_add(1),
+            Self::Release => max.saturating_add(reserve),
+            Self::Vital => max.saturating_add(2 * reserve),
         }
     }
 }
@@ -149,6 +161,7 @@ mod tests {
         assert_eq!(ordinary.len(), 5);
         let giving_back = fill(ProposalKind::Release);
         assert_eq!(giving_back.len(), 2, "a fifth of five, and one");
+        assert_eq!(fill(ProposalKind::Vital).len(), 2, "keepalives and logins have a second reserve");
         assert_eq!(admission.admit(10, ProposalKind::Ordinary).unwrap_err(), ProposeError::TooManyRequests);
         drop(ordinary);
         assert_eq!(fill(ProposalKind::Ordinary).len(), 3, "releases occupy ordinary places too");

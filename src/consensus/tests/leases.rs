@@ -10,21 +10,23 @@ use tokio::time::sleep;
 
 use super::cluster::{CALM_ELECTION_TIMEOUT, Cluster, id, in_virtual_time, url};
 use super::soon;
-use crate::{LeaseAuthority, LeaseLife, NotLeading};
+use crate::leader::read_index::READ_INBOX;
+use crate::{KeepaliveResult, LeaseAuthority, LeaseLife, NotLeading};
 
-/// Renews leases with odd ids when it is enabled, and counts the calls.
+/// Renews leases with odd ids when it is enabled, and counts the calls. It has no answer for negative ids.
 struct OddLeases {
     calls: AtomicUsize,
     open: watch::Receiver<bool>,
 }
 
 impl LeaseAuthority for Arc<OddLeases> {
-    fn renew(&self, ids: Vec<LeaseId>) -> BoxFuture<'static, Result<Vec<Option<i64>>, NotLeading>> {
+    fn renew(&self, ids: Vec<LeaseId>) -> BoxFuture<'static, Vec<KeepaliveResult>> {
         self.calls.fetch_add(1, Ordering::Relaxed);
         let mut open = self.open.clone();
         Box::pin(async move {
             let _ = open.wait_for(|open| *open).await;
-            Ok(ids.into_iter().map(|id| (id.get() % 2 == 1).then_some(id.get())).collect())
+            let renew = |id: i64| if id < 0 { Err(NotLeading) } else { Ok((id % 2 == 1).then_some(id)) };
+            ids.into_iter().map(LeaseId::get).map(renew).collect()
         })
     }
 
@@ -101,4 +103,34 @@ async fn a_leader_with_authentication_refuses_unchecked_keepalives() {
         [true, false, true].map(|is_checked| handle.renew_lease(id(leader), LeaseId::new(1), is_checked, soon()));
     assert_eq!(future::join_all(renewals).await, [Ok(Some(1)), Err(NotLeading), Ok(Some(1))]);
     cluster.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_lease_without_an_answer_fails_no_other_keepalive_of_its_call() {
+    let cluster = Cluster::calm(&[1, 2, 3]).await;
+    let (leader, follower) = (cluster.leader().await, cluster.follower().await);
+    // So that the follower has the members.
+    cluster.at(follower).put("k", "v").await;
+    let leases = Arc::new(OddLeases { calls: AtomicUsize::new(0), open: watch::channel(true).1 });
+    cluster.at(leader).handle.serve_leases(Arc::new(leases));
+    let handle = &cluster.at(follower).handle;
+    let renewals = [1, -1, 2].map(|lease| handle.renew_lease(id(leader), LeaseId::new(lease), false, soon()));
+    assert_eq!(future::join_all(renewals).await, [Ok(Some(1)), Err(NotLeading), Ok(None)]);
+    cluster.shutdown().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_flood_of_reads_fails_no_keepalive() {
+    in_virtual_time(async |execution| {
+        let cluster = Cluster::run_by(execution, &[1, 2, 3], 10_000).await;
+        let handle = &cluster.at(cluster.leader().await).handle;
+        let reads = future::join_all((0..=READ_INBOX).map(|_| handle.read_index(soon())));
+        let keepalive = handle.ask_as_leader(|| future::ready(Ok::<(), NotLeading>(())));
+        // In one poll, so that the inbox is full.
+        let (reads, keepalive) = tokio::task::unconstrained(future::join(reads, keepalive)).await;
+        assert_eq!(keepalive, Ok(()));
+        assert!(reads.iter().all(Result::is_ok));
+        cluster.shutdown().await;
+    })
+    .await;
 }

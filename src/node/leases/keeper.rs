@@ -12,12 +12,11 @@
 //! the time of day in a proposal is for records. The wall clock is one of three parts of an id, and is never read back from it. So a clock that
 //! jumps by a day neither ends a lease nor keeps one.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use consensus::{Leadership, LeaseAuthority, LeaseLife, NotLeading, send_to_shared};
+use consensus::{KeepaliveResult, Leadership, LeaseAuthority, LeaseLife, NotLeading, send_to_shared};
 use futures::future::BoxFuture;
 use model::{AppliedBatch, Command, LeaseChange, LeaseId, LogIndex, Rejection, Term};
 use state::{DataSize, Reader};
@@ -57,7 +56,7 @@ impl KeeperHandle {
     ///
     /// # Errors
     ///
-    /// [`Unavailable::NoLeader`] when this member does not lead.
+    /// [`Unavailable::NoLeader`] when this member does not lead, or when the lease has expired and still exists. Ask again.
     pub(crate) async fn keep_alive(&self, id: LeaseId) -> KeepAliveAnswer {
         self.ask(|answer| Request::KeepAlive { id, answer }).await
     }
@@ -87,12 +86,12 @@ impl KeeperHandle {
 }
 
 impl LeaseAuthority for KeeperHandle {
-    fn renew(&self, ids: Vec<LeaseId>) -> BoxFuture<'static, Result<Vec<Option<i64>>, NotLeading>> {
+    fn renew(&self, ids: Vec<LeaseId>) -> BoxFuture<'static, Vec<KeepaliveResult>> {
         let keeper = self.clone();
         Box::pin(async move {
             let renewals = ids.into_iter().map(|id| keeper.keep_alive(id));
-            let renewed = futures::future::try_join_all(renewals).await;
-            renewed.map_err(|_unavailable| NotLeading)
+            let renewed = futures::future::join_all(renewals).await;
+            renewed.into_iter().map(|ttl| ttl.map_err(|_unavailable| NotLeading)).collect()
         })
     }
 
@@ -105,8 +104,6 @@ impl LeaseAuthority for KeeperHandle {
 /// The task.
 pub(crate) struct Keeper {
     table: LeaseTable,
-    /// Keepalives of leases whose revocation is in progress. They are answered after it was applied.
-    ending: BTreeMap<LeaseId, Vec<oneshot::Sender<KeepAliveAnswer>>>,
     revocations: Revocations,
     checkpoints: Checkpoints,
     /// Index up to which the keeper has followed the log.
@@ -130,7 +127,6 @@ pub(crate) fn spawn(context: &Context, facts: FactReceiver, grace: Duration, tas
     let (leading, is_leading) = latest::channel(None);
     let mut keeper = Keeper {
         table: LeaseTable::default(),
-        ending: BTreeMap::new(),
         revocations: Revocations::new(),
         checkpoints: Checkpoints::default(),
         told: LogIndex::default(),
@@ -214,10 +210,6 @@ impl Keeper {
     fn forget(&mut self, id: LeaseId) {
         self.table.remove(id);
         self.revocations.cancel(id);
-        for answer in self.ending.remove(&id).unwrap_or_default() {
-            // The answer is dropped if the client has gone.
-            let _ = answer.send(Ok(None));
-        }
     }
 
     fn follow_leadership(&mut self) {
@@ -245,9 +237,6 @@ impl Keeper {
         // Proposals under the old clocks do not apply to the new ones.
         self.revocations = Revocations::new();
         self.checkpoints.abandon();
-        for answer in std::mem::take(&mut self.ending).into_values().flatten() {
-            let _ = answer.send(Err(Unavailable::NoLeader));
-        }
         if term.is_some() {
             // These facts are older than the change of leadership.
             self.catch_up();
@@ -307,7 +296,7 @@ impl Keeper {
         }
     }
 
-    /// Answers a keepalive: at once, or after the log has voided a checkpoint or ended the lease.
+    /// Answers a keepalive: at once, or after the log has voided a checkpoint.
     fn renew(&mut self, id: LeaseId, answer: oneshot::Sender<KeepAliveAnswer>) {
         if self.authority().is_none() {
             let _ = answer.send(Err(Unavailable::NoLeader));
@@ -321,7 +310,8 @@ impl Keeper {
                 let _ = answer.send(Ok(Some(ttl)));
             }
             Renewal::Checkpointed { ttl } => self.checkpoints.void(id, ttl, answer),
-            Renewal::Ending => self.ending.entry(id).or_default().push(answer),
+            // The revocation can wait for minutes. A keepalive that waited here would block all others in the call of its follower.
+            Renewal::Ending => drop(answer.send(Err(Unavailable::NoLeader))),
         }
     }
 

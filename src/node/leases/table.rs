@@ -40,7 +40,7 @@ pub(crate) enum Renewal {
     /// The lease lives for this many seconds by this table, but the log has, or may have, a checkpoint with less time. Answer after the log has
     /// voided that checkpoint.
     Checkpointed { ttl: i64 },
-    /// The lease has expired and its revocation is in progress. Answer after that was applied.
+    /// The lease has expired and its revocation is in progress. Ask again until that was applied.
     Ending,
     /// There is no such lease.
     Unknown,

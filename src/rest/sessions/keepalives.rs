@@ -23,6 +23,10 @@ use crate::state::Rest;
 /// Maximum number of sessions of one request.
 const SESSIONS_MAX: usize = 1000;
 
+/// Maximum number of sessions that the batches of one user renew at a time. All users share the queues to the leader, and a batch takes a place
+/// there for each of its sessions.
+pub(crate) const RENEWING_MAX: usize = 8_000;
+
 /// Sessions to keep alive.
 #[derive(Debug, Default, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
@@ -83,6 +87,8 @@ pub(crate) async fn keep_alive(
         return Err(Problem::invalid(format!("ids may have at most {SESSIONS_MAX} entries")));
     }
     let ids: Vec<SessionId> = request.ids.iter().map(|id| SessionId::parse(id)).collect::<Result<_, _>>()?;
+    let places = rest.batch_renewals.of(&caller.user.clone().into());
+    let _places = places.acquire_many(u32::try_from(ids.len()).expect("a batch is small")).await;
     let results = try_join_all(ids.into_iter().map(|id| keep_one_alive(&rest, &caller, &namespace, id))).await?;
     Ok(reply(StatusCode::OK, rest.handle.revision(), [], &KeepaliveResults { results }))
 }
