@@ -22,7 +22,7 @@ pub struct Options {
     pub max_concurrent_streams: u32,
     /// Maximum number of concurrent connections over all listeners. At the limit, an unused connection is closed for a
     /// new one. If all are in use, the new one is refused. The process's limit of open files, minus those of the store,
-    /// applies too. The last eighth is reserved for addresses without a connection.
+    /// applies too. The last eighth is reserved for addresses without a connection, or with authentication for new connections.
     pub connections_max: usize,
     /// Maximum number of concurrent connections from one address, or one 64-bit network of IPv6.
     pub connections_per_address_max: usize,

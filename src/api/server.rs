@@ -27,8 +27,9 @@ use crate::socket::Socket;
 use crate::user_pace::Paces;
 use crate::user_rates::UserRates;
 
-/// Open files that the store, the log and their maintenance need beside the connections, as in etcd.
-const RESERVED_FILES: usize = 150;
+/// Open files that the store (256), the peer port (1,024), the log and their maintenance need beside the connections of
+/// clients. With a low limit of open files, they get half of it.
+const RESERVED_FILES: usize = 2048;
 
 /// A port for clients.
 #[derive(Debug)]
@@ -121,6 +122,6 @@ fn guarded(routes: Router, handle: &Handle, options: &Options) -> Router {
 /// The limit of connections. Without one, clients could use up the process's open files, and the log could not open its
 /// next segment.
 fn connections_max(options: &Options) -> usize {
-    let for_clients = process::open_files_max().map_or(usize::MAX, |files| files.saturating_sub(RESERVED_FILES).max(1));
+    let for_clients = process::open_files_max().map_or(usize::MAX, |files| files - RESERVED_FILES.min(files / 2));
     options.connections_max.min(for_clients).min(Semaphore::MAX_PERMITS)
 }

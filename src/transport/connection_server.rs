@@ -84,24 +84,24 @@ impl ConnectionServer {
         }
     }
 
-    /// Serves one connection to its end.
-    pub(crate) async fn serve(self, stream: TcpStream, tls: Option<Acceptor>) {
+    /// Serves one connection to its end. Drops `handshake` after TLS and the preface of HTTP/2.
+    pub(crate) async fn serve(self, stream: TcpStream, tls: Option<Acceptor>, handshake: Arc<()>) {
         let served = match tls {
-            Some(tls) => self.serve_secured(stream, tls).boxed().await,
-            None => self.serve_plain(stream).boxed().await,
+            Some(tls) => self.serve_secured(stream, tls, handshake).boxed().await,
+            None => self.serve_plain(stream, handshake).boxed().await,
         };
         if let Err(error) = served {
             tracing::debug!(error, "a peer's connection ended early");
         }
     }
 
-    async fn serve_plain(self, stream: TcpStream) -> Result<(), BoxError> {
+    async fn serve_plain(self, stream: TcpStream, handshake: Arc<()>) -> Result<(), BoxError> {
         // Nagle's algorithm holds small answers back until the last one is acknowledged.
         stream.set_nodelay(true)?;
-        self.serve_http2(stream).await
+        self.serve_http2(stream, handshake).await
     }
 
-    async fn serve_secured(self, stream: TcpStream, tls: Acceptor) -> Result<(), BoxError> {
+    async fn serve_secured(self, stream: TcpStream, tls: Acceptor, handshake: Arc<()>) -> Result<(), BoxError> {
         stream.set_nodelay(true)?;
         let address = stream.peer_addr().ok();
         let accepted = tokio::select! {
@@ -109,7 +109,7 @@ impl ConnectionServer {
             () = self.stopping.cancelled() => return Ok(()),
         };
         match accepted {
-            Ok(stream) => self.serve_http2(stream).await,
+            Ok(stream) => self.serve_http2(stream, handshake).await,
             Err(error) => {
                 let error = io::Error::new(error.kind(), explained(error.to_string()));
                 self.handshake_warnings.warn("member", address, &error);
@@ -118,11 +118,16 @@ impl ConnectionServer {
         }
     }
 
-    async fn serve_http2(self, stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static) -> Result<(), BoxError> {
+    async fn serve_http2(
+        self,
+        stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
+        handshake: Arc<()>,
+    ) -> Result<(), BoxError> {
         let stream = tokio::select! {
             stream = await_preface(stream, OPENING_DEADLINE) => stream?,
             () = self.stopping.cancelled() => return Ok(()),
         };
+        drop(handshake);
         let service = TowerToHyperService::new(self.service.server());
         let (stream, cork) = cork(stream, CORKED_BYTES_MAX);
         let mut connection = pin!(self.builder.serve_connection(TokioIo::new(stream), service));

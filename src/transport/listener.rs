@@ -9,7 +9,7 @@ use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use crate::accept::accept_all;
+use crate::accept::{accept_all, connections_max};
 use crate::connection_server::ConnectionServer;
 use crate::url::PeerUrl;
 use crate::{Peer, SetupError, Tls};
@@ -79,7 +79,8 @@ impl Listener {
     async fn accept_until(self, peer: watch::Receiver<Arc<dyn Peer>>, stop: BoxFuture<'static, ()>) {
         let stopping = CancellationToken::new();
         let server = ConnectionServer::new(peer, stopping.clone());
-        let accepting = self.sockets.into_iter().map(|socket| accept_all(socket, server.clone()));
+        let limit = connections_max() / self.sockets.len().max(1);
+        let accepting = self.sockets.into_iter().map(|socket| accept_all(socket, server.clone(), limit));
         let stopped = async {
             stop.await;
             stopping.cancel();

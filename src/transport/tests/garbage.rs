@@ -32,11 +32,13 @@ async fn garbage_closes_its_connection_and_no_other() {
 async fn silent_connections_delay_neither_members_nor_the_end() {
     let served = Served::start(Arc::default()).await;
     let address = served.url.trim_start_matches("http://").to_owned();
-    let mut silent = Vec::new();
-    for _ in 0..100 {
+    let (earlier, mut silent) = (served.dial(), Vec::new());
+    earlier.probe(LONG).await.expect("members are served");
+    for _ in 0..crate::accept::connections_max() + 10 {
         silent.push(TcpStream::connect(&address).await.expect("a connection"));
     }
-    served.dial().probe(LONG).await.expect("members are served");
+    served.dial().probe(LONG).await.expect("a member replaces a silent connection");
+    earlier.probe(LONG).await.expect("members are served");
     timeout(LONG, served.stop()).await.expect("stopping is bounded");
 }
 
