@@ -13,7 +13,7 @@ use model::{
 };
 use recipes::{Guard, InUse, Invalid, Recipe};
 use state::{Outcome, ReadError, Reader};
-use tokio::sync::{Notify, watch as latest};
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, watch as latest};
 use tokio::time::{Instant, timeout};
 use watch::{HubHandle, WatchStream};
 
@@ -101,6 +101,8 @@ pub(crate) struct Inner {
     pub(crate) session_streams: OpenStreams,
     pub(crate) long_reads: LongRequests,
     pub(crate) large_reads: LongRequests,
+    /// The [places](request_size::USER_PLACES) of each user among the writes under way.
+    pub(crate) user_writes: KeyedSemaphore,
     pub(crate) followed_keys: FollowedKeys,
     pub(crate) defragment: Arc<Notify>,
     pub(crate) comparison: Comparison,
@@ -420,7 +422,23 @@ impl Handle {
             // On the heap, so that the futures of all other writes stay small.
             admitted => return Box::pin(self.propose_large(identity, command, admitted.err())).await,
         }
+        let _places = if self.is_root(&identity) {
+            None
+        } else {
+            let of_user = self.inner.user_writes.of(&Bytes::copy_from_slice(identity.user.as_bytes()));
+            let places = request_size::places(&command);
+            match Arc::clone(&of_user).try_acquire_many_owned(places) {
+                Ok(places) => Some(places),
+                Err(_full) => Some(Box::pin(self.wait_for_places(of_user, places)).await?),
+            }
+        };
         proposer.propose(identity, command).await
+    }
+
+    /// Waits until earlier writes of the same user have ended.
+    async fn wait_for_places(&self, of_user: Arc<Semaphore>, places: u32) -> Result<OwnedSemaphorePermit, Unavailable> {
+        let places = timeout(self.inner.config.request_timeout(), of_user.acquire_many_owned(places)).await;
+        Ok(places.map_err(|_elapsed| Unavailable::TooManyRequests)?.expect("the semaphore is never closed"))
     }
 
     /// Proposes a long command, or returns the `refusal` of its size. The rights come first, because the size can be that of another client's lease.

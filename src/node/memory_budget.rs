@@ -13,6 +13,8 @@ use thiserror::Error;
 pub struct MemoryBudget {
     used: Arc<AtomicUsize>,
     bytes_max: usize,
+    /// A limit that this client shares with others.
+    total: Option<Arc<MemoryBudget>>,
 }
 
 /// Memory that one request or stream has reserved. Dropping it releases the memory.
@@ -31,7 +33,24 @@ impl MemoryBudget {
     /// Creates a budget. A client can reserve more memory while it has at most `bytes_max` bytes.
     #[must_use]
     pub fn new(bytes_max: usize) -> Self {
-        Self { used: Arc::default(), bytes_max }
+        Self { used: Arc::default(), bytes_max, total: None }
+    }
+
+    /// Lets the reservations also count in `total`, which several clients share.
+    #[must_use]
+    pub fn within(self, total: &Self) -> Self {
+        Self { total: Some(Arc::new(total.clone())), ..self }
+    }
+
+    /// Counts bytes. Returns whether all limits had room before.
+    fn add(&self, bytes: usize) -> bool {
+        let had_room = self.used.fetch_add(bytes, Ordering::Relaxed) <= self.bytes_max;
+        self.total.as_ref().is_none_or(|total| total.add(bytes)) && had_room
+    }
+
+    fn remove(&self, bytes: usize) {
+        self.used.fetch_sub(bytes, Ordering::Relaxed);
+        self.total.iter().for_each(|total| total.remove(bytes));
     }
 
     /// Returns an empty reservation.
@@ -61,15 +80,14 @@ impl MemoryReservation {
     /// [`Exceeded`]: the client was above its limit before.
     pub fn grow(&mut self, bytes: usize) -> Result<(), Exceeded> {
         self.bytes += bytes;
-        let before = self.budget.used.fetch_add(bytes, Ordering::Relaxed);
-        if before <= self.budget.bytes_max { Ok(()) } else { Err(Exceeded) }
+        if self.budget.add(bytes) { Ok(()) } else { Err(Exceeded) }
     }
 
     /// Releases bytes.
     pub fn shrink(&mut self, bytes: usize) {
         let bytes = bytes.min(self.bytes);
         self.bytes -= bytes;
-        self.budget.used.fetch_sub(bytes, Ordering::Relaxed);
+        self.budget.remove(bytes);
     }
 }
 

@@ -80,6 +80,23 @@ pub(crate) fn has_ranges(command: &Command) -> bool {
     sum_of_ranges(command, &|range| i64::from(range.is_wide())) > 0
 }
 
+/// Number of places that the writes of one user other than root can have at a member. All clients share the limit of writes under
+/// way, which is five times as high.
+pub(crate) const USER_PLACES: u32 = 1000;
+
+/// Size in bytes of a write that takes one more place.
+const PLACE_BYTES: u64 = 12 * 1024;
+
+/// The number of its user's [places](USER_PLACES) that a write takes.
+pub(crate) fn places(command: &Command) -> u32 {
+    let bytes = match command {
+        Command::Guarded { command, .. } => return places(command),
+        Command::Recipe(encoded) => encoded.len() as u64,
+        other => other.cost(),
+    };
+    u32::try_from(1 + bytes / PLACE_BYTES).map_or(USER_PLACES, |places| places.min(USER_PLACES))
+}
+
 /// Size of the end of a lease. The end of a small lease is larger if it chooses among many candidates or claims.
 pub(crate) fn size_of_end(reader: &Reader, id: LeaseId) -> i64 {
     let size = reader.size_on_lease(id).weight();

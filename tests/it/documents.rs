@@ -340,6 +340,16 @@ const BOUNDS: &[(&str, &str, &[&str])] = &[
         "src/config/port.rs",
         &["MAX_REQUESTS_PER_SECOND_PER_USER\", default_value_t = 0)"],
     ),
+    (
+        "writes under way of one user, if it is not root | 1,000",
+        "src/node/request_size.rs",
+        &["USER_PLACES: u32 = 1000;", "PLACE_BYTES: u64 = 12 * 1024;"],
+    ),
+    (
+        "memory for the anonymous requests of all addresses, with authentication | 1 GiB",
+        "src/api/connection/account.rs",
+        &["ANONYMOUS_BYTES_MAX: usize = 1024 * 1024 * 1024;"],
+    ),
     ("logins of one user at a time", "src/api/auth/logins.rs", &["LOGINS_MAX: usize = 16;"]),
     ("sessions that the batches of one user", "src/rest/sessions/keepalives.rs", &["RENEWING_MAX: usize = 8_000;"]),
     ("logins of one address at a time | 16", "src/api/auth/logins.rs", &["LOGINS_MAX: usize = 16;"]),

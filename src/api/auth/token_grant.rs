@@ -27,8 +27,8 @@ pub struct TokenGrant {
     pub identity: Identity,
     /// The namespace for paths that do not name one.
     pub home: Namespace,
-    /// The name under which the subjects of this issuer and namespace share connections. No user has this name.
-    pub(crate) tenant: String,
+    /// The name under which the subjects of this issuer and namespace share connections and tickets. No user has this name.
+    pub tenant: String,
     /// The scopes in the token.
     pub scopes: Vec<String>,
     /// Expiry of the token.

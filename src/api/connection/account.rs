@@ -9,7 +9,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
-use node::MemoryReservation;
+use node::{MemoryBudget, MemoryReservation};
 use parking_lot::Mutex;
 use tokio::sync::OwnedSemaphorePermit;
 
@@ -19,6 +19,9 @@ use crate::connection::response_memory::{ResponseMemory, Sending};
 
 /// Number of bytes that a pass allows for a request, and again for its answer.
 const PASS_BYTES: usize = 16 * 1024;
+
+/// Maximum number of bytes in the anonymous pools of all addresses. A client can have very many addresses.
+pub(crate) const ANONYMOUS_BYTES_MAX: usize = 1024 * 1024 * 1024;
 
 /// Number of users whose pools an address keeps although they are unused.
 const IDLE_USERS_MAX: usize = 16;
@@ -74,6 +77,13 @@ pub(crate) struct Charge {
 }
 
 impl AddressMemory {
+    /// The pools of an address. Its anonymous pools also count in `anonymous_total`.
+    pub(crate) fn new(anonymous_total: &MemoryBudget) -> Self {
+        let (requests, responses) = (RequestMemory::within(anonymous_total), ResponseMemory::within(anonymous_total));
+        let anonymous = Arc::new(Pools { requests, responses });
+        Self(Arc::new(Address { without_authentication: Arc::default(), anonymous, users: Mutex::default() }))
+    }
+
     /// The account of a request while authentication is off.
     pub(crate) fn without_authentication(&self) -> Account {
         Account { at_head: Arc::clone(&self.0.without_authentication), anonymous: None }
@@ -208,6 +218,21 @@ mod tests {
         }
         assert!(!is_served(&address.of_user("a")), "pools in use stay");
         assert!(address.0.users.lock().pools.len() <= 2 + IDLE_USERS_MAX);
+    }
+
+    #[test]
+    fn the_anonymous_pools_of_all_addresses_have_one_limit() {
+        let total = MemoryBudget::new(1 << 20);
+        let anonymous = || AddressMemory::new(&total).anonymous(&Activity::default());
+        let has_room =
+            || (anonymous().requests().share().resize(1 << 19), anonymous().responses().part().grow(1).is_ok());
+        let (mut body, mut answer) = (anonymous().requests().share(), anonymous().responses().part());
+        assert!(body.resize(1 << 20) && answer.grow(1).is_ok());
+        assert_eq!(has_room(), (false, false));
+        assert!(is_served(&anonymous()), "with a pass");
+        assert!(AddressMemory::new(&total).of_user("a").requests().share().resize(1 << 20));
+        drop(body);
+        assert_eq!(has_room(), (true, true));
     }
 
     #[test]

@@ -18,10 +18,11 @@ use std::num::NonZeroU32;
 use std::sync::Arc;
 
 use governor::{DefaultKeyedRateLimiter, Quota, RateLimiter};
+use node::MemoryBudget;
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use crate::connection::account::AddressMemory;
+use crate::connection::account::{ANONYMOUS_BYTES_MAX, AddressMemory};
 use crate::connection::activity::Activity;
 use crate::connection::shares::{Connections, Shares, may_warn};
 
@@ -46,6 +47,8 @@ pub(crate) struct Admission {
 struct Addresses {
     open: Mutex<Open>,
     connections_max: usize,
+    /// The memory of the anonymous requests of all addresses.
+    anonymous_total: MemoryBudget,
     rates: Option<DefaultKeyedRateLimiter<IpAddr>>,
 }
 
@@ -69,7 +72,6 @@ struct Open {
 }
 
 /// The connections of one address.
-#[derive(Default)]
 struct OfAddress {
     connections: Connections,
     memory: AddressMemory,
@@ -112,6 +114,7 @@ impl Admission {
         let addresses = Addresses {
             open: Mutex::new(Open { shares, ..Open::default() }),
             connections_max: per_address_max,
+            anonymous_total: MemoryBudget::new(ANONYMOUS_BYTES_MAX),
             rates: rate.map(|rate| RateLimiter::keyed(Quota::per_second(rate))),
         };
         Self { slots: Arc::new(Semaphore::new(connections_max)), reserved, addresses: Arc::new(addresses) }
@@ -156,7 +159,7 @@ impl Admission {
                 return Err(full);
             }
         }
-        let (number, activity, memory) = open.add(network);
+        let (number, activity, memory) = open.add(network, &self.addresses.anonymous_total);
         let slot = Arc::clone(&self.slots).try_acquire_owned().ok();
         Ok(Admitted { addresses: Arc::clone(&self.addresses), network, number, activity, memory, slot })
     }
@@ -168,11 +171,12 @@ impl Open {
     }
 
     /// Adds a connection. Returns its number, its activity, and the memory limits of its address.
-    fn add(&mut self, address: IpAddr) -> (u64, Activity, AddressMemory) {
+    fn add(&mut self, address: IpAddr, anonymous_total: &MemoryBudget) -> (u64, Activity, AddressMemory) {
         let number = self.next;
         let activity = Activity::listed_in(&self.shares, number);
         self.next += 1;
-        let of = self.of.entry(address).or_default();
+        let new = || OfAddress { connections: Connections::default(), memory: AddressMemory::new(anonymous_total) };
+        let of = self.of.entry(address).or_insert_with(new);
         self.by_count.remove(&(of.connections.by_number.len(), address));
         of.connections.by_number.insert(number, activity.clone());
         self.by_count.insert((of.connections.by_number.len(), address));

@@ -13,6 +13,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use http_body::{Body, Frame, SizeHint};
 use http_body_util::{BodyExt, Limited};
+use node::{MemoryBudget, MemoryReservation};
 use thiserror::Error;
 
 use crate::connection::account::Anonymous;
@@ -40,6 +41,8 @@ pub(crate) struct RequestMemory {
 struct Shared {
     bytes: AtomicUsize,
     pace: Arc<Pace>,
+    /// A limit that the pool shares with other pools.
+    total: Option<MemoryBudget>,
 }
 
 /// The bytes of one request. Dropping it frees them.
@@ -47,6 +50,8 @@ struct Shared {
 pub(crate) struct MemoryShare {
     all: RequestMemory,
     bytes: usize,
+    /// The same bytes in the limit that the pool shares with other pools.
+    in_total: Option<MemoryReservation>,
 }
 
 /// The body of an HTTP request. It counts until it is dropped, and fails with [`RequestMemoryExceeded`] at the limit.
@@ -95,11 +100,16 @@ pub async fn whole_body(body: axum::body::Body, bytes_max: usize) -> Result<Byte
 
 impl Default for Shared {
     fn default() -> Self {
-        Self { bytes: AtomicUsize::new(0), pace: Paces::default().of("") }
+        Self { bytes: AtomicUsize::new(0), pace: Paces::default().of(""), total: None }
     }
 }
 
 impl RequestMemory {
+    /// A pool that also counts in `total`.
+    pub(crate) fn within(total: &MemoryBudget) -> Self {
+        Self { shared: Arc::new(Shared { total: Some(total.clone()), ..Shared::default() }), anonymous: None }
+    }
+
     /// The same pool for one request.
     pub(crate) fn of_request(&self, anonymous: Option<Arc<Anonymous>>) -> Self {
         Self { shared: Arc::clone(&self.shared), anonymous }
@@ -112,7 +122,7 @@ impl RequestMemory {
 
     /// An empty share.
     pub(crate) fn share(&self) -> MemoryShare {
-        MemoryShare { all: self.clone(), bytes: 0 }
+        MemoryShare { all: self.clone(), bytes: 0, in_total: self.shared.total.as_ref().map(MemoryBudget::reservation) }
     }
 
     /// The share of a new call; `None` at the limit.
@@ -143,15 +153,17 @@ impl MemoryShare {
     pub(crate) fn resize(&mut self, bytes: usize) -> bool {
         if let Some(of_user) = self.all.anonymous.as_deref().and_then(Anonymous::requests_of_user) {
             self.all.shared.bytes.fetch_sub(std::mem::take(&mut self.bytes), Ordering::Relaxed);
-            self.all = of_user;
+            (self.all, self.in_total) = (of_user, None);
         }
         let before = std::mem::replace(&mut self.bytes, bytes);
         if bytes <= before {
             self.all.shared.bytes.fetch_sub(before - bytes, Ordering::Relaxed);
+            self.in_total.iter_mut().for_each(|in_total| in_total.shrink(before - bytes));
             return true;
         }
         let more = bytes - before;
-        self.all.shared.bytes.fetch_add(more, Ordering::Relaxed) + more <= BYTES_MAX
+        let fits_in_total = self.in_total.as_mut().is_none_or(|in_total| in_total.grow(more).is_ok());
+        (self.all.shared.bytes.fetch_add(more, Ordering::Relaxed) + more <= BYTES_MAX && fits_in_total)
             || self.all.anonymous.as_ref().is_some_and(|anonymous| anonymous.has_pass_for(bytes))
     }
 }

@@ -21,9 +21,9 @@ const REQUEST_BYTES: usize = 8 * 1024;
 /// The same while authentication is on: the size of a REST watch, with its credentials and its checks.
 const TENANT_REQUEST_BYTES: usize = 20 * 1024;
 
-/// The error for an address that has reached the limit.
+/// The error for a pool that has reached the limit.
 pub(crate) const LIMIT_REACHED: &str =
-    "memory limit reached: clients of this address have too many requests, or do not read their answers";
+    "memory limit reached: this user or address has too many requests, or does not read its answers";
 
 /// The memory for the answers of one pool.
 #[derive(Debug)]
@@ -78,6 +78,11 @@ impl ResponseMemory {
         let number = NEXT_NUMBER.fetch_add(1, Ordering::Relaxed);
         let large = LargeShare::new(bytes_max / 2);
         Self { number, budget: MemoryBudget::new(bytes_max), large }
+    }
+
+    /// A pool that also counts in `total`.
+    pub(crate) fn within(total: &MemoryBudget) -> Self {
+        Self { budget: MemoryBudget::new(BYTES_MAX).within(total), ..Self::default() }
     }
 
     /// Whether anything counts in the pool.

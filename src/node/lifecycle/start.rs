@@ -210,6 +210,7 @@ fn spawn_services(
         session_streams: OpenStreams::default(),
         long_reads: LongRequests::reads(),
         large_reads: LongRequests::large_reads(),
+        user_writes: KeyedSemaphore::new(crate::request_size::USER_PLACES as usize),
         followed_keys: FollowedKeys::default(),
         defragment: Arc::default(),
         comparison,

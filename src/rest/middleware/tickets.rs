@@ -19,8 +19,8 @@ use crate::request::conditions::accepts;
 /// Lifetime of a ticket.
 pub(crate) const LIFE: Duration = Duration::from_secs(30);
 
-/// Maximum number of valid tickets. One user may have half of them. At the limit, a new ticket replaces the oldest, because pages use theirs at
-/// once.
+/// Maximum number of valid tickets. One user may have half of them. At the limit, a new ticket replaces the oldest of the tenant with the
+/// most tickets.
 const OUT_MAX: usize = 10_000;
 
 /// Valid tickets.
@@ -29,6 +29,8 @@ pub(crate) struct Tickets(Mutex<HashMap<String, Ticket>>);
 
 #[derive(Debug)]
 struct Ticket {
+    /// The user, or the [tenant](api::TokenGrant::tenant) of an access token.
+    tenant: String,
     user: String,
     stream: String,
     /// Token of the request that asked for the ticket.
@@ -39,7 +41,7 @@ struct Ticket {
 impl Tickets {
     pub(crate) fn issue(
         &self,
-        user: &str,
+        (tenant, user): (&str, &str),
         stream: String,
         authorization: Option<HeaderValue>,
     ) -> Result<String, Problem> {
@@ -54,11 +56,14 @@ impl Tickets {
             return Err(Problem::new(Kind::TooManyRequests, "too many unused tickets").retry_after(LIFE));
         }
         if out.len() >= OUT_MAX
-            && let Some(oldest) = out.iter().min_by_key(|(_, ticket)| ticket.until).map(|(name, _)| name.clone())
+            && let Some(oldest) = oldest_of_largest_tenant(&out)
         {
             out.remove(&oldest);
         }
-        out.insert(name.clone(), Ticket { user: user.to_owned(), stream, authorization, until: now + LIFE });
+        out.insert(
+            name.clone(),
+            Ticket { tenant: tenant.to_owned(), user: user.to_owned(), stream, authorization, until: now + LIFE },
+        );
         Ok(name)
     }
 
@@ -87,6 +92,16 @@ impl Tickets {
     }
 }
 
+/// The name of the ticket that a new one replaces.
+fn oldest_of_largest_tenant(tickets: &HashMap<String, Ticket>) -> Option<String> {
+    let mut tenants: HashMap<&str, (usize, (Instant, &String))> = HashMap::new();
+    for (name, ticket) in tickets {
+        let (count, oldest) = tenants.entry(&ticket.tenant).or_insert((0, (ticket.until, name)));
+        (*count, *oldest) = (*count + 1, (ticket.until, name).min(*oldest));
+    }
+    tenants.into_values().max_by_key(|(count, _)| *count).map(|(_, (_, name))| name.clone())
+}
+
 /// The URL of the stream, and the ticket at its end.
 fn ticketed(uri: &Uri) -> Option<(&str, &str)> {
     let (stream, name) = uri.path_and_query()?.as_str().rsplit_once("ticket=")?;
@@ -112,7 +127,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_ticket_opens_its_stream_once_and_soon() {
         let tickets = Tickets::default();
-        let issue = |stream: &str| tickets.issue("alice", stream.to_owned(), Some(TOKEN)).unwrap();
+        let issue = |stream: &str| tickets.issue(("alice", "alice"), stream.to_owned(), Some(TOKEN)).unwrap();
         let redeem = |uri: &str| redeemed(&tickets, uri, EVENT_STREAM);
         let refused = Err(Kind::Unauthenticated);
 
@@ -136,14 +151,16 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn tickets_are_bounded_and_other_users_still_get_one() {
         let tickets = Tickets::default();
-        let issue = |user: &str| tickets.issue(user, "/v1/watch".to_owned(), None);
+        let issue = |user: &str| tickets.issue((user.split('#').next().unwrap(), user), "/v1/watch".to_owned(), None);
+        assert!(issue("carol").is_ok());
+        tokio::time::advance(LIFE / 4).await;
         assert!((0..OUT_MAX / 2).all(|_| issue("alice").is_ok()));
         assert_eq!(issue("alice").unwrap_err().kind(), Kind::TooManyRequests);
-        tokio::time::advance(LIFE / 2).await;
-        assert!((0..OUT_MAX / 2).all(|_| issue("bob").is_ok()));
-        assert!(issue("carol").is_ok());
-        let of = |user: &str| tickets.0.lock().values().filter(|ticket| ticket.user == user).count();
-        assert_eq!([of("alice"), of("bob")], [OUT_MAX / 2 - 1, OUT_MAX / 2], "the oldest ticket is gone");
+        tokio::time::advance(LIFE / 4).await;
+        assert!((0..OUT_MAX / 2 + 10).all(|subject| issue(&format!("shop#{subject}")).is_ok()));
+        let of = |tenant: &str| tickets.0.lock().values().filter(|ticket| ticket.tenant == tenant).count();
+        assert_eq!((of("carol"), of("alice") + of("shop")), (1, OUT_MAX - 1));
+        assert!(of("alice").abs_diff(of("shop")) <= 1, "the largest tenants lose tickets");
         tokio::time::advance(LIFE).await;
         assert!(issue("alice").is_ok());
     }

@@ -273,7 +273,7 @@ impl Machine {
             }
             ledger.permit(required.owner)?;
             let outcome = recipes::apply(recipe, &mut ledger).map(Outcome::Recipe)?;
-            if is_space_used_up && batch.takes_space() {
+            if is_space_used_up && batch.takes_space(is_release) {
                 return Err(Rejection::NoSpace.into());
             }
             Ok(outcome)

@@ -312,9 +312,18 @@ impl<'a> WriteBatch<'a> {
         !self.ended.is_empty() && self.events.iter().any(|event| self.is_ending(event.kv.lease))
     }
 
-    /// Whether a write adds data.
-    pub(crate) fn takes_space(&self) -> bool {
-        !self.granted.is_empty() || self.events.iter().any(|event| event.kind == EventKind::Put)
+    /// Whether a recipe adds data that a full store must refuse. `is_release` marks a recipe that releases something.
+    ///
+    /// Clients can still find and leave their claims. So the first repetition of a request may rewrite its keys unchanged, and
+    /// a release may rewrite keys for the successor. Neither can be repeated without end.
+    pub(crate) fn takes_space(&self, is_release: bool) -> bool {
+        let has_released = is_release && self.events.iter().any(|event| event.kind == EventKind::Delete);
+        let is_allowed = |Event { kv, previous, .. }: &Event| {
+            let is_repeated =
+                |first: &KeyValue| first.version == 1 && (&first.value, first.lease) == (&kv.value, kv.lease);
+            previous.as_ref().is_some_and(|previous| has_released || is_repeated(previous))
+        };
+        !self.granted.is_empty() || !self.events.iter().filter(|event| event.kind == EventKind::Put).all(is_allowed)
     }
 
     /// Refuses an invalid put: first for its own defects, then for a missing lease.

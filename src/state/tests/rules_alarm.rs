@@ -4,9 +4,10 @@ use model::{
     Alarm, AlarmCause, AlarmChange, AlarmKind, ClusterId, ClusterNote, Command, LeaseCheckpoint, LeaseId, LogId,
     LogIndex, MemberId, Op, Rejection, Succession, Term, TxnRequest,
 };
+use recipes::sync::{Candidate, Nominate, StepDown};
 use recipes::{Enqueue, Release, Session, contender_key};
 
-use super::rig::{Rig, compact, delete, delete_request, grant, lock, put, put_leased, put_request, revoke, txn};
+use super::rig::{Rig, bytes, compact, delete, delete_request, grant, lock, put, put_leased, put_request, revoke, txn};
 use crate::Outcome;
 
 const ONE: MemberId = MemberId::new(1);
@@ -88,8 +89,25 @@ fn without_space_a_recipe_is_refused_if_it_would_take_some() {
     rig.ok(end(AlarmKind::NoSpace, ONE));
     rig.ok(acquire());
     rig.ok(raise(full()));
+    // A client that has missed the answer repeats its request.
+    rig.ok(acquire());
+    rig.ok(acquire());
     let release = Release { key: contender_key(b"lock/", session), token: None };
     rig.ok(Command::Recipe(recipes::Command::Release(release).encode()));
+}
+
+#[test]
+fn without_space_a_leader_can_hand_over() {
+    let (mut rig, prefix) = (Rig::in_memory(), bytes("/a/priority-elections/e/"));
+    for lease in [1, 2] {
+        let (session, value) = (Session::Existing(LeaseId::new(lease)), Candidate::default().write());
+        let nominate = recipes::Command::Nominate(Nominate { prefix: prefix.clone(), session, value });
+        rig.apply([grant(lease), Command::Recipe(nominate.encode())]);
+    }
+    rig.ok(raise(full()));
+    let step_down = StepDown { prefix, lease: LeaseId::new(1), term: None, successor: None };
+    rig.ok(Command::Recipe(recipes::Command::StepDown(step_down).encode()));
+    assert!(rig.reader().is_attached(LeaseId::new(2), b"/a/priority-elections/e/leader"));
 }
 
 #[test]

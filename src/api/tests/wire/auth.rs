@@ -299,6 +299,19 @@ fn reading_inside(key: &'static str) -> pb::TxnRequest {
 }
 
 #[tokio::test]
+async fn a_flood_of_writes_waits_for_the_places_of_its_user() {
+    let member = secured().await;
+    let token = log_in(&member, "writer").await;
+    let handle = member.handle();
+    let writer = handle.auth().identify(Some(&token)).await.expect("a user");
+    let put = || model::PutRequest { key: "c".into(), ..model::PutRequest::default() };
+    // More than all clients together may have under way, in one poll.
+    let puts = futures::future::join_all((0..5100).map(|_| handle.put(writer.clone(), put())));
+    assert_eq!(tokio::task::unconstrained(puts).await.iter().filter(|put| put.is_err()).count(), 0);
+    member.stop().await;
+}
+
+#[tokio::test]
 async fn every_method_answers_every_kind_of_user() {
     let member = secured().await;
     let channel = member.channel().await;

@@ -134,6 +134,10 @@ impl Member {
         self.stop.send_replace(true);
     }
 
+    pub(crate) fn handle(&self) -> node::Handle {
+        self.node.handle()
+    }
+
     pub(crate) async fn channel(&self) -> Channel {
         let endpoint = Endpoint::from_shared(format!("http://{}", self.address)).expect("an address");
         endpoint.connect().await.expect("a connection")
