@@ -29,7 +29,7 @@ use crate::followed_keys::FollowedKeys;
 use crate::keyed_semaphore::KeyedSemaphore;
 use crate::leases::keeper::KeeperHandle;
 use crate::leases::session_streams::OpenStreams;
-use crate::long_requests::LongRequests;
+use crate::long_requests::{LongRequests, WokenWrites};
 use crate::maintenance::corruption::Comparison;
 use crate::memory_budget::MemoryReservation;
 use crate::metrics::Metrics;
@@ -103,6 +103,7 @@ pub(crate) struct Inner {
     pub(crate) large_reads: LongRequests,
     /// The [places](request_size::USER_PLACES) of each user among the writes under way.
     pub(crate) user_writes: KeyedSemaphore,
+    pub(crate) woken_writes: WokenWrites,
     pub(crate) followed_keys: FollowedKeys,
     pub(crate) defragment: Arc<Notify>,
     pub(crate) comparison: Comparison,
@@ -453,6 +454,14 @@ impl Handle {
         let Context { proposer, reader, .. } = self.context();
         let store = (!self.is_root(&identity)).then(|| reader.clone());
         in_own_task(Box::pin(Arc::clone(proposer).propose_long(identity, command, store))).await
+    }
+
+    /// Waits for the [turn](WokenWrites) of a write that a waiting request makes. Root needs no turn.
+    pub(crate) async fn turn_of_woken(&self, identity: &Identity) -> Option<OwnedSemaphorePermit> {
+        if self.is_root(identity) {
+            return None;
+        }
+        Some(self.inner.woken_writes.turn(&identity.user, &self.context().reader).await)
     }
 
     /// Whether the limits for long requests do not apply to a caller.

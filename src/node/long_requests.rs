@@ -84,6 +84,32 @@ pub(crate) async fn wait_for_store(reader: &Reader) {
     }
 }
 
+/// The turns of the writes that waiting requests make after a change, such as taking a message.
+///
+/// One change can wake thousands of them, and each can be long. So a user has only one of them under way.
+#[derive(Debug)]
+pub(crate) struct WokenWrites(KeyedSemaphore);
+
+impl Default for WokenWrites {
+    fn default() -> Self {
+        Self(KeyedSemaphore::new(1))
+    }
+}
+
+impl WokenWrites {
+    /// Waits for the earlier woken writes of `user`, and for the flush of their data. Keep the result until the write has ended.
+    pub(crate) async fn turn(&self, user: &str, reader: &Reader) -> OwnedSemaphorePermit {
+        let turn = self.0.of(&Bytes::copy_from_slice(user.as_bytes())).acquire_owned().await;
+        let flushed = async {
+            while reader.unflushed_bytes() > UNFLUSHED_BYTES_MAX {
+                tokio::time::sleep(CHECK_INTERVAL).await;
+            }
+        };
+        let _late = tokio::time::timeout(STORE_WAIT_MAX, flushed).await;
+        turn.expect("the semaphore is never closed")
+    }
+}
+
 /// Pauses after the end of a lease with much data, which the member proposed at `begun`. Other writes get at least half of the time. Then it
 /// waits for `flushed`: if the next lease filled a memtable during a flush, all writes would wait for the disk.
 pub(crate) async fn pause_after(begun: Instant, flushed: impl Future<Output = ()>) {

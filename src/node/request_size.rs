@@ -209,7 +209,7 @@ fn on_lease(reader: &Reader, put: &PutRequest) -> DataSize {
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
-    use model::{Access, AuthCommand, DeleteRequest, Identity, Permission, ROOT};
+    use model::{DeleteRequest, Identity};
 
     use super::*;
     use crate::testing;
@@ -266,20 +266,7 @@ mod tests {
         for number in 0..=SIZE_MAX {
             handle.put(anonymous(), put(format!("/victim/{number}"), b"", lease)).await.unwrap();
         }
-        let (root, eve) = (|| ROOT.to_owned(), || "eve".to_owned());
-        let permission = Permission { access: Access::ReadWrite, range: KeyRange::prefix("/eve/".into()) };
-        for change in [
-            AuthCommand::UserAdd { name: eve(), password: None },
-            AuthCommand::RoleAdd { name: eve() },
-            AuthCommand::RoleGrantPermission { role: eve(), permission },
-            AuthCommand::UserGrantRole { user: eve(), role: eve() },
-            AuthCommand::UserAdd { name: root(), password: None },
-            AuthCommand::UserGrantRole { user: root(), role: root() },
-            AuthCommand::Enable,
-        ] {
-            handle.auth().change(anonymous(), change).await.unwrap();
-        }
-        let eve = Identity::of_user(eve(), handle.auth().current().revision());
+        let eve = testing::enable_auth(&handle).await;
         let delete = |prefix: &'static str| DeleteRequest { range: KeyRange::prefix(prefix.into()), prev_kv: false };
         for command in [
             Command::Delete(delete("/empty/")),

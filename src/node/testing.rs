@@ -74,3 +74,22 @@ pub(crate) async fn leading(node: Node) -> Node {
     node.handle().cluster().wait_for_leader(Instant::now() + Duration::from_secs(10)).await.unwrap();
     node
 }
+
+/// Enables authentication. Returns a user who may read and write below `/eve/`.
+pub(crate) async fn enable_auth(handle: &crate::Handle) -> model::Identity {
+    use model::{Access, AuthCommand, Identity, KeyRange, Permission, ROOT};
+    let (root, eve) = (|| ROOT.to_owned(), || "eve".to_owned());
+    let permission = Permission { access: Access::ReadWrite, range: KeyRange::prefix("/eve/".into()) };
+    for change in [
+        AuthCommand::UserAdd { name: eve(), password: None },
+        AuthCommand::RoleAdd { name: eve() },
+        AuthCommand::RoleGrantPermission { role: eve(), permission },
+        AuthCommand::UserGrantRole { user: eve(), role: eve() },
+        AuthCommand::UserAdd { name: root(), password: None },
+        AuthCommand::UserGrantRole { user: root(), role: root() },
+        AuthCommand::Enable,
+    ] {
+        handle.auth().change(Identity::default(), change).await.unwrap();
+    }
+    Identity::of_user(eve(), handle.auth().current().revision())
+}

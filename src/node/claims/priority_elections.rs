@@ -11,7 +11,7 @@ use consensus::beside_other_tasks;
 use model::{Identity, KeyRange, KeyValue, LeaseId, RangeRequest, Revision};
 use recipes::sync::{FillVacancy, Nominate, NominateOutcome, Rank, Ranking};
 use recipes::{ClaimStatus, GiveUp, GiveUpExtent, contender_key};
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout_at};
 
 use crate::claims::claim_guard::GiveBack;
 use crate::claims::claim_outcome::{Claim, ClaimOutcome};
@@ -140,6 +140,7 @@ impl Elections<'_> {
             if !is_vacant || left.is_zero() || !may_fill() {
                 return Ok(claim);
             }
+            let Ok(_turn) = timeout_at(deadline, self.handle.turn_of_woken(identity)).await else { return Ok(claim) };
             since = self.handle.plain().run(identity.clone(), FillVacancy { prefix: prefix.clone() }).await?.0;
             left = deadline.saturating_duration_since(Instant::now());
         }

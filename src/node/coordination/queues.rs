@@ -58,16 +58,23 @@ impl Queues<'_> {
         let turn = wait_for_clients(deadline, permission.during(may_take, turns.acquire())).await;
         let Ok(turn) = turn else { return Ok((revision, outcome)) };
         let _turn = turn?.map_err(|_closed| Unavailable::Stopped)?;
-        (revision, outcome) = self.take_now(permission.identity(), &take).await?;
+        // The first attempt needs no change: the consumer before it may have left messages.
+        let mut seen = None;
         while matches!(outcome, TakeOutcome::Empty { .. }) {
-            let something = permission.during(may_take, self.something_to_take(&identity, &take, revision));
-            match wait_for_clients(deadline, something).await {
-                Ok(Ok(Ok(()))) => {}
+            let something = async {
+                if let Some(seen) = seen {
+                    self.something_to_take(&identity, &take, seen).await?;
+                }
+                Ok(self.handle.turn_of_woken(&identity).await)
+            };
+            let _woken = match wait_for_clients(deadline, permission.during(may_take, something)).await {
+                Ok(Ok(Ok(woken))) => woken,
                 Ok(Ok(Err(Unavailable::Stopped))) | Err(_) => break,
                 Ok(Ok(Err(error))) => return Err(error.into()),
                 Ok(Err(rejection)) => return Err(rejection.into()),
-            }
+            };
             (revision, outcome) = self.take_now(permission.identity(), &take).await?;
+            seen = Some(revision);
         }
         Ok((revision, outcome))
     }
@@ -127,4 +134,43 @@ fn frees_something(events: &WatchEvents, take: &Take) -> bool {
         EventKind::Put => event.is_create() && event.kv.key.starts_with(&take.messages),
         EventKind::Delete => event.kv.key.starts_with(&take.holds),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use model::{LeaseId, PutRequest, RangeRequest};
+    use recipes::Session;
+
+    use super::*;
+    use crate::testing;
+
+    #[tokio::test]
+    async fn a_woken_consumer_waits_for_the_turn_of_its_user() {
+        let directory = tempfile::tempdir().unwrap();
+        let node = testing::start(directory.path().join("a")).await;
+        let handle = node.handle();
+        let eve = testing::enable_auth(&handle).await;
+        let session = Session::Existing(handle.leases().grant(eve.clone(), LeaseId::NONE, 600).await.unwrap().1);
+        let [messages, holds, dead, attempts_max] =
+            ["messages/", "holds/", "dead/", "max"].map(|name| Bytes::from(format!("/eve/queues/q/{name}")));
+        let take = Take { messages: messages.clone(), holds: holds.clone(), dead, attempts_max, session };
+        let turn = handle.turn_of_woken(&eve).await;
+        let producer = async {
+            while handle.inner().turns.of(&messages).available_permits() > 0 {
+                tokio::task::yield_now().await;
+            }
+            for number in 0..20 {
+                let key = format!("/eve/queues/q/messages/{number}").into();
+                handle.put(eve.clone(), PutRequest { key, ..PutRequest::default() }).await.unwrap();
+            }
+            let loans = handle.range(&eve, RangeRequest::new(KeyRange::prefix(holds))).await.unwrap();
+            drop(turn);
+            loans.count
+        };
+        let (taken, loans) = tokio::join!(handle.queues().take(eve.clone(), take, Duration::from_secs(60)), producer);
+        assert_eq!(loans, 0);
+        assert!(matches!(taken, Ok((_, TakeOutcome::Taken { .. }))), "{taken:?}");
+        drop(handle);
+        node.stop().await.unwrap();
+    }
 }

@@ -32,7 +32,7 @@ use crate::lifecycle::force_new_cluster::force_new_cluster;
 use crate::lifecycle::node::Node;
 use crate::lifecycle::peer_port::{PeerPort, is_open_to_strangers};
 use crate::lifecycle::{announcement, log_dir};
-use crate::long_requests::LongRequests;
+use crate::long_requests::{LongRequests, WokenWrites};
 use crate::maintenance::{self, corruption, store_health};
 use crate::metrics::Metrics;
 use crate::proposer::Proposer;
@@ -211,6 +211,7 @@ fn spawn_services(
         long_reads: LongRequests::reads(),
         large_reads: LongRequests::large_reads(),
         user_writes: KeyedSemaphore::new(crate::request_size::USER_PLACES as usize),
+        woken_writes: WokenWrites::default(),
         followed_keys: FollowedKeys::default(),
         defragment: Arc::default(),
         comparison,
