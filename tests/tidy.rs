@@ -52,7 +52,7 @@ const NAMED_ONLY_BY: &[(&str, &[&str])] = &[
     ("axum", &["api", "rest"]),
     ("opentelemetry", &["api"]),
     ("tonic", &["proto", "transport", "api", "etcd-client", "bench"]),
-    ("rustix", &["reclaim", "wal", "etcd-client", "ctl", "quorate", "bench"]),
+    ("rustix", &["reclaim", "wal", "transport", "etcd-client", "ctl", "quorate", "bench"]),
     ("tokio-rustls", &["tls"]),
     ("rcgen", &["tls"]),
     ("simple-dns", &["srv"]),
