@@ -139,8 +139,7 @@ impl Handle {
         give_up: impl FnOnce() -> F,
     ) -> Option<F::Output> {
         let reader = &self.context().reader;
-        let weight = size_of_end(reader, lease);
-        let paced = || async move {
+        let paced = |weight: i64| async move {
             let begun = Instant::now();
             let outcome = give_up().await;
             if weight >= LONG && !reader.has_lease(lease) {
@@ -148,7 +147,7 @@ impl Handle {
             }
             outcome
         };
-        self.inner().give_ups.in_turn(user, weight, paced).await
+        self.inner().give_ups.in_turn(user, || size_of_end(reader, lease), paced).await
     }
 }
 

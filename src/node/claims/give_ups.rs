@@ -22,32 +22,42 @@ const TURN_WEIGHT: i64 = 8;
 pub(crate) struct GiveUps {
     running: KeyedSemaphore,
     pending: KeyedSemaphore,
+    /// Its holder weighs a session, and waits for its turns. Weighing can take a millisecond, so the other claims wait before that.
+    next: KeyedSemaphore,
 }
 
 impl Default for GiveUps {
     fn default() -> Self {
-        Self { running: KeyedSemaphore::new(RUNNING_MAX), pending: KeyedSemaphore::new(PENDING_MAX) }
+        Self {
+            running: KeyedSemaphore::new(RUNNING_MAX),
+            pending: KeyedSemaphore::new(PENDING_MAX),
+            next: KeyedSemaphore::new(1),
+        }
     }
 }
 
 impl GiveUps {
-    /// Runs `give_up` for a session of this weight, in a turn of `user`. `None`: too many wait already.
+    /// Runs `give_up` with the weight of a session, in a turn of `user`. `None`: too many wait already.
     pub(crate) async fn in_turn<F: Future>(
         &self,
         user: String,
-        weight: i64,
-        give_up: impl FnOnce() -> F,
+        weigh: impl FnOnce() -> i64,
+        give_up: impl FnOnce(i64) -> F,
     ) -> Option<F::Output> {
         let user = Bytes::from(user);
         let _place = self.pending.of(&user).try_acquire_owned().ok()?;
+        let next = self.next.of(&user).acquire_owned().await.ok()?;
+        let weight = weigh();
         let turns = u32::try_from((1 + weight / TURN_WEIGHT).min(RUNNING_MAX as i64)).ok()?;
         let _turn = self.running.of(&user).acquire_many_owned(turns).await.ok()?;
-        Some(give_up().await)
+        drop(next);
+        Some(give_up(weight).await)
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::cell::Cell;
     use std::future::{pending, ready};
 
     use futures::FutureExt;
@@ -57,9 +67,10 @@ mod tests {
     #[test]
     fn a_user_with_many_claims_waits_and_others_do_not() {
         let give_ups = GiveUps::default();
-        let runs = |user: &str| give_ups.in_turn(user.to_owned(), 0, || ready(())).now_or_never() == Some(Some(()));
-        let mut slow: Vec<_> =
-            (0..RUNNING_MAX).map(|_| Box::pin(give_ups.in_turn("busy".to_owned(), 0, pending::<()>))).collect();
+        let runs = |user: &str| give_ups.in_turn(user.to_owned(), || 0, |_| ready(())).now_or_never() == Some(Some(()));
+        let mut slow: Vec<_> = (0..RUNNING_MAX)
+            .map(|_| Box::pin(give_ups.in_turn("busy".to_owned(), || 0, |_| pending::<()>())))
+            .collect();
         assert!(slow.iter_mut().all(|give_up| give_up.now_or_never().is_none()));
         assert!(!runs("busy") && runs("other"));
         slow.pop();
@@ -69,11 +80,24 @@ mod tests {
     #[test]
     fn the_claims_of_large_sessions_end_one_at_a_time() {
         let give_ups = GiveUps::default();
-        let mut first = Box::pin(give_ups.in_turn("busy".to_owned(), 19_000, pending::<()>));
+        let mut first = Box::pin(give_ups.in_turn("busy".to_owned(), || 19_000, |_| pending::<()>()));
         assert!((&mut first).now_or_never().is_none());
-        let runs = || give_ups.in_turn("busy".to_owned(), 19_000, || ready(())).now_or_never().is_some();
+        let runs = || give_ups.in_turn("busy".to_owned(), || 19_000, |_| ready(())).now_or_never().is_some();
         assert!(!runs());
         drop(first);
         assert!(runs());
+    }
+
+    #[test]
+    fn only_the_next_waiting_claim_weighs_its_session() {
+        let (give_ups, weighed) = (GiveUps::default(), Cell::new(0));
+        let weigh = || {
+            weighed.set(weighed.get() + 1);
+            19_000
+        };
+        let mut all: Vec<_> =
+            (0..10).map(|_| Box::pin(give_ups.in_turn("busy".to_owned(), weigh, |_| pending::<()>()))).collect();
+        assert!(all.iter_mut().all(|give_up| give_up.now_or_never().is_none()));
+        assert_eq!(weighed.get(), 2, "one runs, and one is next");
     }
 }

@@ -11,7 +11,7 @@ use consensus::beside_other_tasks;
 use model::{Identity, KeyRange, KeyValue, LeaseId, RangeRequest, Revision};
 use recipes::sync::{FillVacancy, Nominate, NominateOutcome, Rank, Ranking};
 use recipes::{ClaimStatus, GiveUp, GiveUpExtent, contender_key};
-use tokio::time::{Instant, timeout_at};
+use tokio::time::Instant;
 
 use crate::claims::claim_guard::GiveBack;
 use crate::claims::claim_outcome::{Claim, ClaimOutcome};
@@ -140,8 +140,17 @@ impl Elections<'_> {
             if !is_vacant || left.is_zero() || !may_fill() {
                 return Ok(claim);
             }
-            let Ok(_turn) = timeout_at(deadline, self.handle.turn_of_woken(identity)).await else { return Ok(claim) };
-            since = self.handle.plain().run(identity.clone(), FillVacancy { prefix: prefix.clone() }).await?.0;
+            // The first candidate fills the vacancy for all. The others need no turn then.
+            let is_filled = move |now: &Standings| now.ranking.term.is_some() || !now.places.contains_key(&lease);
+            let filled =
+                self.handle.wait_together(identity, prefix, since, left, Standings::summariser(prefix), is_filled);
+            tokio::select! {
+                biased;
+                _turn = self.handle.turn_of_woken(identity) => {
+                    since = self.handle.plain().run(identity.clone(), FillVacancy { prefix: prefix.clone() }).await?.0;
+                }
+                filled = Box::pin(filled) => drop(filled?),
+            }
             left = deadline.saturating_duration_since(Instant::now());
         }
     }
@@ -156,8 +165,7 @@ impl Elections<'_> {
         since: Revision,
         wait: Duration,
     ) -> Result<Option<Claim>, Error> {
-        let election = prefix.clone();
-        let summarise = move |keys: &Keys| Standings::of(&election, keys.iter());
+        let summarise = Standings::summariser(prefix);
         let is_met = move |now: &Standings| !now.has_waiting(lease) || now.has_joined_after(lease, since);
         let (revision, now) = self.handle.wait_together(identity, prefix, since, wait, summarise, is_met).await?;
         let is_other = now.has_joined_after(lease, since) || self.handle.leases().is_foreign(identity, lease);
@@ -175,6 +183,12 @@ impl Standings {
     fn of<'k>(prefix: &Bytes, keys: impl IntoIterator<Item = &'k KeyValue>) -> Self {
         let ranking = Ranking::of(prefix, keys);
         Self { places: ranking.line.iter().map(|kv| kv.lease).zip(0..).collect(), ranking }
+    }
+
+    /// Returns the function that ranks the keys of an election for its waiting requests.
+    fn summariser(prefix: &Bytes) -> impl Fn(&Keys) -> Self + Send + use<> {
+        let prefix = prefix.clone();
+        move |keys: &Keys| Self::of(&prefix, keys.iter())
     }
 
     /// Whether a session waits behind a leader.
@@ -203,4 +217,40 @@ fn candidacy(kv: KeyValue, ahead: usize, leader: Option<(KeyValue, Revision)>, r
     };
     let KeyValue { key, value, lease, .. } = kv;
     Claim { record: key.clone(), places: Vec::new(), key, token, lease, value, status, holder, revision }
+}
+
+#[cfg(test)]
+mod tests {
+    use model::DeleteRequest;
+    use recipes::Session;
+
+    use super::*;
+    use crate::testing;
+
+    #[tokio::test]
+    async fn a_candidate_needs_no_turn_after_another_has_filled_the_vacancy() {
+        let directory = tempfile::tempdir().unwrap();
+        let node = testing::start(directory.path().join("a")).await;
+        let handle = node.handle();
+        let (eve, prefix) = (testing::enable_auth(&handle).await, Bytes::from("/eve/priority-elections/e/"));
+        let lease = handle.leases().grant(eve.clone(), LeaseId::NONE, 600).await.unwrap().1;
+        let nominate = Nominate { prefix: prefix.clone(), session: Session::Existing(lease), value: "{}\n".into() };
+        handle.run(eve.clone(), nominate).await.unwrap();
+        let leadership =
+            DeleteRequest { range: KeyRange::Single("/eve/priority-elections/e/leader".into()), prev_kv: false };
+        assert_eq!(handle.delete(eve.clone(), leadership).await.unwrap().deleted, 1);
+        let turn = handle.turn_of_woken(&eve).await;
+        let waiting = handle.elections().wait_to_lead(&eve, &prefix, lease, handle.revision(), Duration::from_secs(60));
+        let other = async {
+            // The candidate sees the vacancy during these writes.
+            for _ in 0..20 {
+                handle.leases().grant(eve.clone(), LeaseId::NONE, 600).await.unwrap();
+            }
+            handle.run(eve.clone(), FillVacancy { prefix: prefix.clone() }).await.unwrap();
+        };
+        let (claim, ()) = tokio::join!(waiting, other);
+        assert!(claim.unwrap().unwrap().is_held());
+        drop((turn, handle));
+        node.stop().await.unwrap();
+    }
 }

@@ -151,7 +151,8 @@ impl Keeper {
     async fn run(mut self) {
         self.follow_leadership();
         loop {
-            let wake = self.table.next_deadline().into_iter().chain(self.checkpoints.next(&self.table)).min();
+            let wake = [self.table.next_deadline(), self.checkpoints.next(&self.table), self.revocations.pause_end()];
+            let wake = wake.into_iter().flatten().min();
             tokio::select! {
                 biased;
                 fact = self.facts.recv() => match fact {
@@ -318,6 +319,7 @@ impl Keeper {
     fn revoke_due(&mut self) {
         let Some(term) = *self.leading.borrow() else { return };
         self.table.queue_due(Instant::now(), owners(&self.context.reader));
+        self.revocations.resume(Instant::now());
         while self.revocations.has_room() {
             let Some((owner, id)) = self.table.next_expired() else { return };
             let proposer = Arc::clone(&self.context.proposer);

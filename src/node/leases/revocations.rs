@@ -10,6 +10,7 @@
 use std::collections::BTreeMap;
 use std::future::ready;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures::StreamExt;
@@ -29,6 +30,12 @@ const SHORT_MAX: usize = 16;
 /// Maximum [weight](state::DataSize::weight) of all concurrent medium revocations.
 const MEDIUM_WEIGHT_MAX: u32 = 1_000;
 
+/// Weight of the leases that the keeper weighs between two pauses. That takes up to 10 ms, and all keepalives wait meanwhile.
+const WEIGHED_MAX: u32 = 5 * MEDIUM_WEIGHT_MAX;
+
+/// Duration of such a pause.
+const WEIGHING_PAUSE: Duration = Duration::from_millis(5);
+
 /// A lease, and the result of its revocation.
 type Revoked = (LeaseId, Result<(), Error>);
 
@@ -41,6 +48,9 @@ pub(crate) struct Revocations {
     long: Line,
     /// Dropping one of these ends the wait of a revocation for its turn.
     waits: BTreeMap<LeaseId, oneshot::Sender<()>>,
+    /// Weight of the medium leases since the last pause. A long lease counts as the largest medium one.
+    weighed: u32,
+    pause_end: Option<Instant>,
 }
 
 /// The permits of a line: those of each owner, and those of all owners together.
@@ -60,12 +70,32 @@ impl Revocations {
             medium: Line::new(MEDIUM_WEIGHT_MAX as usize),
             long: Line::new(1),
             waits: BTreeMap::new(),
+            weighed: 0,
+            pause_end: None,
         }
     }
 
     /// Whether another revocation may be added.
     pub(crate) fn has_room(&self) -> bool {
-        self.short.len() < SHORT_MAX
+        self.short.len() < SHORT_MAX && self.pause_end.is_none()
+    }
+
+    /// Time at which the keeper must call [`Self::resume`]. Until then, there is no room.
+    pub(crate) const fn pause_end(&self) -> Option<Instant> {
+        self.pause_end
+    }
+
+    /// Ends a pause that is over at `now`.
+    pub(crate) fn resume(&mut self, now: Instant) {
+        self.pause_end = self.pause_end.filter(|end| now < *end);
+    }
+
+    /// Counts a lease that the keeper has weighed. The lines take any number of leases, so only a pause interrupts this work.
+    fn count_weighed(&mut self, weight: u32) {
+        self.weighed += weight;
+        if self.weighed >= WEIGHED_MAX {
+            (self.weighed, self.pause_end) = (0, Some(Instant::now() + WEIGHING_PAUSE));
+        }
     }
 
     pub(crate) fn add_short(&mut self, id: LeaseId, revoke: impl Future<Output = Result<(), Error>> + Send + 'static) {
@@ -81,6 +111,7 @@ impl Revocations {
         revoke: impl Future<Output = Result<(), Error>> + Send + 'static,
     ) {
         let weight = u32::try_from(weight).unwrap_or(u32::MAX).min(MEDIUM_WEIGHT_MAX);
+        self.count_weighed(weight);
         let turn = self.medium.turn(owner, weight);
         self.add_paced(id, turn, revoke, ready(()));
     }
@@ -93,6 +124,7 @@ impl Revocations {
         revoke: impl Future<Output = Result<(), Error>> + Send + 'static,
         flushed: impl Future<Output = ()> + Send + 'static,
     ) {
+        self.count_weighed(MEDIUM_WEIGHT_MAX);
         let turn = self.long.turn(owner, 1);
         self.add_paced(id, turn, revoke, flushed);
     }
@@ -147,7 +179,6 @@ impl Line {
 #[cfg(test)]
 mod tests {
     use std::future::pending;
-    use std::time::Duration;
 
     use futures::FutureExt;
     use tokio::time::{sleep, timeout};
@@ -161,6 +192,7 @@ mod tests {
         for id in 1..=100 {
             revocations.add_long(&Bytes::new(), LeaseId::new(id), pending(), ready(()));
         }
+        revocations.resume(Instant::now() + WEIGHING_PAUSE);
         assert!(revocations.has_room());
         let short = LeaseId::new(101);
         revocations.add_short(short, ready(Ok(())));
@@ -220,5 +252,18 @@ mod tests {
                 assert_eq!(revocations.ended().await, Some((LeaseId::new(id), Ok(()))));
             }
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_keeper_pauses_between_many_large_leases() {
+        let mut revocations = Revocations::new();
+        for id in 1..=10 {
+            assert!(revocations.has_room());
+            revocations.add_medium(&Bytes::new(), LeaseId::new(id), 500, pending());
+        }
+        revocations.resume(Instant::now());
+        assert!(!revocations.has_room());
+        revocations.resume(revocations.pause_end().unwrap());
+        assert!(revocations.has_room() && revocations.pause_end().is_none());
     }
 }
