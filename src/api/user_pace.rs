@@ -1,4 +1,4 @@
-//! Pauses in the work for the streams and requests of one user.
+//! Pauses in the work for the streams and requests of one user. Here, all subjects of one [tenant](model::Identity::tenant) are one user.
 //!
 //! One write can wake thousands of them, and each renders its own answer. Together they would occupy the threads for many seconds, and all
 //! other requests would wait. So they pause after each slice of work, and the member serves other clients meanwhile.

@@ -139,6 +139,13 @@ impl Identity {
         Self { user: name, auth_revision: 0, grant: Some(grant) }
     }
 
+    /// The name under which it shares processor time and connections with other clients. A user is its own tenant. All subjects of
+    /// one issuer and namespace are one tenant, because a client can get tokens for many subjects.
+    #[must_use]
+    pub fn tenant(&self) -> &str {
+        self.grant.as_ref().and_then(|grant| grant.tenant.as_deref()).unwrap_or(&self.user)
+    }
+
     /// Its name as the owner of stored answers. A subject has a mark, because a user can have the same name.
     #[must_use]
     pub fn owner(&self) -> Cow<'_, str> {

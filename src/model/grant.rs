@@ -31,6 +31,8 @@ pub struct Grant {
     digest: OnceLock<String>,
     /// End of the token. Log entries do not contain it.
     end: Option<TokenEnd>,
+    /// See [`Identity::tenant`](crate::Identity::tenant). Log entries do not contain it.
+    pub(crate) tenant: Option<String>,
 }
 
 /// End of an access token.
@@ -78,13 +80,19 @@ impl Grant {
     }
 
     const fn of(rights: Rights, encoded: Bytes) -> Self {
-        Self { rights, encoded, digest: OnceLock::new(), end: None }
+        Self { rights, encoded, digest: OnceLock::new(), end: None, tenant: None }
     }
 
     /// The same rights, until the token expires, in milliseconds since 1970, or is withdrawn.
     #[must_use]
     pub fn until(self, expires_at_ms: u64, is_withdrawn: Arc<AtomicBool>) -> Self {
         Self { end: Some(TokenEnd { expires_at_ms, is_withdrawn }), ..self }
+    }
+
+    /// The same rights, for a token of this issuer whose first namespace is `home`.
+    #[must_use]
+    pub fn of_tenant(self, issuer: &str, home: &str) -> Self {
+        Self { tenant: Some(format!("\0{issuer}#{home}")), ..self }
     }
 
     /// Expiry of the token in milliseconds since 1970; zero after it was withdrawn. `None` in log entries.

@@ -24,6 +24,7 @@ use crate::cluster_health::HealthCache;
 use crate::config::Config;
 use crate::context::Context;
 use crate::coordination::idempotency::{self, RequestKey};
+use crate::coordination::large_values::LargeValues;
 use crate::error::{Error, Unavailable};
 use crate::followed_keys::FollowedKeys;
 use crate::keyed_semaphore::KeyedSemaphore;
@@ -104,6 +105,7 @@ pub(crate) struct Inner {
     /// The [places](request_size::USER_PLACES) of each user among the writes under way.
     pub(crate) user_writes: KeyedSemaphore,
     pub(crate) woken_writes: WokenWrites,
+    pub(crate) large_values: LargeValues,
     pub(crate) followed_keys: FollowedKeys,
     pub(crate) defragment: Arc<Notify>,
     pub(crate) comparison: Comparison,
@@ -337,7 +339,8 @@ impl Handle {
         let metrics = &self.context().metrics;
         let durations = if response.is_ok() { &metrics.ranges_read } else { &metrics.ranges_refused };
         durations.observe(begun.elapsed());
-        let response = response?;
+        let mut response = response?;
+        response.kvs.iter_mut().for_each(|kv| self.inner.large_values.share_kv(kv));
         permission.check_again(&self.auth().current())?;
         Ok(response)
     }
@@ -363,7 +366,8 @@ impl Handle {
 
     /// Reads a range with a large answer when it is the turn of its user.
     async fn read_large(self, identity: Identity, range: RangeRequest) -> Result<RangeResponse, Error> {
-        let turn = timeout(self.inner.config.request_timeout(), self.inner.large_reads.acquire(&identity.user)).await;
+        let turn =
+            timeout(self.inner.config.request_timeout(), self.inner.large_reads.acquire(identity.tenant())).await;
         let turn = turn.map_err(|_elapsed| Unavailable::TooManyRequests)??;
         let read = move |reader: &Reader| {
             let _turn = turn;
@@ -426,7 +430,7 @@ impl Handle {
         let _places = if self.is_root(&identity) {
             None
         } else {
-            let of_user = self.inner.user_writes.of(&Bytes::copy_from_slice(identity.user.as_bytes()));
+            let of_user = self.inner.user_writes.of(&Bytes::copy_from_slice(identity.tenant().as_bytes()));
             let places = request_size::places(&command);
             match Arc::clone(&of_user).try_acquire_many_owned(places) {
                 Ok(places) => Some(places),
@@ -461,7 +465,7 @@ impl Handle {
         if self.is_root(identity) {
             return None;
         }
-        Some(self.inner.woken_writes.turn(&identity.user, &self.context().reader).await)
+        Some(self.inner.woken_writes.turn(identity.tenant(), &self.context().reader).await)
     }
 
     /// Whether the limits for long requests do not apply to a caller.
@@ -527,7 +531,7 @@ impl Handle {
         identity: &Identity,
         read: impl FnOnce(&Reader) -> Result<T, ReadError> + Send + 'static,
     ) -> Result<T, Error> {
-        let (inner, user) = (Arc::clone(&self.inner), identity.user.clone());
+        let (inner, user) = (Arc::clone(&self.inner), identity.tenant().to_owned());
         let (reader, _caller) = self.context().reader.for_caller();
         in_own_task(Box::pin(async move {
             let permit = inner.long_reads.acquire(&user).await?;

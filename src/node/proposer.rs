@@ -107,7 +107,7 @@ impl Proposer {
         store: Option<Reader>,
     ) -> Result<(Revision, Outcome), Error> {
         let turn = async {
-            let turn = self.long_writes.acquire(&identity.user).await;
+            let turn = self.long_writes.acquire(identity.tenant()).await;
             if let Some(store) = &store {
                 wait_for_store(store).await;
             }

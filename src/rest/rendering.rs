@@ -1,10 +1,10 @@
 //! Rendering of large answers. Parsing stored values and writing them as JSON can take seconds, in which the thread would serve no other request.
 //!
 //! So this work runs beside the other tasks of the thread. Each namespace has a limited number of turns, so that threads remain for other work.
-//! Plain keys have no namespace, so each user has turns for them.
+//! Plain keys have no namespace, so each tenant has turns for them.
 //!
 //! One write can wake thousands of streams. If each of them reads much for its event, their half-built events fill the memory. So the streams of
-//! a user also take turns to read.
+//! a tenant also take turns to read.
 
 use std::thread::available_parallelism;
 
@@ -51,7 +51,7 @@ impl Rendering {
 
     /// Runs work on `bytes` of plain keys and values for a user. The work should also write and drop its documents.
     pub(crate) async fn run_for<T>(&self, caller: &Identity, bytes: usize, work: impl FnOnce() -> T) -> T {
-        self.run_in_turn(|| format!("user {}", caller.user).into(), bytes, work).await
+        self.run_in_turn(|| format!("tenant {}", caller.tenant()).into(), bytes, work).await
     }
 
     /// Waits until a stream of a user may read for an event.
@@ -73,7 +73,7 @@ impl Rendering {
         if caller.user.is_empty() {
             return None;
         }
-        self.readers.of(&[place, b" ", caller.user.as_bytes()].concat().into()).acquire_owned().await.ok()
+        self.readers.of(&[place, b" ", caller.tenant().as_bytes()].concat().into()).acquire_owned().await.ok()
     }
 
     async fn run_in_turn<T>(&self, owner: impl FnOnce() -> Bytes, bytes: usize, work: impl FnOnce() -> T) -> T {

@@ -109,7 +109,7 @@ impl Credentials {
         let token_grant = access_tokens.token_grant(token).await?;
         self.note_token(token_grant.is_err());
         if let Ok(token_grant) = &token_grant {
-            self.note_known(&token_grant.tenant, &token_grant.identity);
+            self.note_known(&token_grant.identity);
         }
         Some(token_grant)
     }
@@ -132,7 +132,7 @@ impl Credentials {
             }
         };
         if !identity.user.is_empty() {
-            self.note_known(&identity.user, &identity);
+            self.note_known(&identity);
         }
         Ok(identity)
     }
@@ -150,10 +150,10 @@ impl Credentials {
     }
 
     /// Records that the client of the connection is authenticated, and that the request is of this user.
-    fn note_known(&self, tenant: &str, identity: &Identity) {
+    fn note_known(&self, identity: &Identity) {
         let owner = identity.owner();
         if let Some(activity) = &self.activity {
-            activity.know_as(tenant, &owner);
+            activity.know_as(identity.tenant(), &owner);
         }
         if let Some(account) = &self.account {
             account.move_to(&owner);

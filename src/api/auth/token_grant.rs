@@ -27,8 +27,6 @@ pub struct TokenGrant {
     pub identity: Identity,
     /// The namespace for paths that do not name one.
     pub home: Namespace,
-    /// The name under which the subjects of this issuer and namespace share connections and tickets. No user has this name.
-    pub tenant: String,
     /// The scopes in the token.
     pub scopes: Vec<String>,
     /// Expiry of the token.
@@ -64,13 +62,13 @@ impl TokenGrant {
         let subject = format!("{}#{}", token.issuer, token.subject);
         let left = token.expires_at.duration_since(SystemTime::now()).unwrap_or_default();
         let expires_at = token.expires_at.duration_since(UNIX_EPOCH).unwrap_or_default();
+        let home = home.unwrap_or_default();
         let grant = grant
             .ok_or(Refusal::Claims)?
+            .of_tenant(&token.issuer, home.as_str())
             .until(u64::try_from(expires_at.as_millis()).unwrap_or(u64::MAX), token.withdrawal.flag());
-        let home = home.unwrap_or_default();
         Ok(Self {
             identity: Identity::of_subject(subject, Arc::new(grant)),
-            tenant: format!("\0{}#{}", token.issuer, home.as_str()),
             home,
             scopes: token.scopes,
             expires_at: Instant::now() + left,

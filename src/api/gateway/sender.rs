@@ -23,7 +23,7 @@ impl Sender {
             && let Ok((identity, _)) = Box::pin(context.identify(credentials)).await
             && !identity.user.is_empty()
         {
-            return context.paces().of(&identity.user);
+            return context.paces().of(identity.tenant());
         }
         Arc::clone(&self.address)
     }

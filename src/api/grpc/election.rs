@@ -62,9 +62,9 @@ impl Election {
             wait: AS_LONG_AS_IT_TAKES,
             keep_place: false,
         };
-        let user = caller.user.clone();
+        let tenant = caller.tenant().to_owned();
         let campaign = pin!(self.context.handle().elections().campaign(caller, request));
-        match self.context.paces().run_waiting(&user, campaign).await.map_err(status)? {
+        match self.context.paces().run_waiting(&tenant, campaign).await.map_err(status)? {
             ClaimOutcome::Held { claim, .. } => {
                 let leader = pb::LeaderKey { name, key: claim.key, rev: claim.token.get(), lease: claim.lease.get() };
                 Ok(pb::CampaignResponse { header: Some(self.context.header(claim.revision)), leader: Some(leader) })

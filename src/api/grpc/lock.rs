@@ -47,9 +47,9 @@ impl Lock {
             keep_place: false,
             ..ClaimRequest::mutex(prefix, SessionRequest::Existing(session))
         };
-        let user = caller.user.clone();
+        let tenant = caller.tenant().to_owned();
         let claim = pin!(self.context.handle().locks().claim(caller, request));
-        match self.context.paces().run_waiting(&user, claim).await.map_err(status)? {
+        match self.context.paces().run_waiting(&tenant, claim).await.map_err(status)? {
             ClaimOutcome::Held { claim, .. } => {
                 Ok(pb::LockResponse { header: Some(self.context.header(claim.revision)), key: claim.key })
             }

@@ -282,7 +282,7 @@ impl ServiceContext {
         let (metadata, extensions, request) = request.into_parts();
         let begun = match self.caller(method, &metadata, &extensions).await {
             Ok(caller) => {
-                large.set_user(self.paces(), &caller.user);
+                large.set_user(self.paces(), caller.tenant());
                 begin(caller, request, end).await
             }
             Err(status) => Err(status),

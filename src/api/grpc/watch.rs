@@ -322,7 +322,7 @@ impl Session {
         auth.permit_login(&identity).map_err(status)?;
         auth.with_catch_up(&identity, || auth.permit_read(&identity, &request.range)).await.map_err(status)?;
         self.expires_at = expires_at;
-        self.large.set_user(self.context.paces(), &identity.user);
+        self.large.set_user(self.context.paces(), identity.tenant());
         self.watchers.set_reader(self.account.responses().reader(&identity.user));
         self.identity = identity;
         Ok(())

@@ -79,6 +79,7 @@ impl Locks<'_> {
             Decision::Final(outcome) => return Ok(guard.keep(outcome)),
             Decision::Queued { claim, is_new } => (claim, is_new),
         };
+        claim.share_values(&self.handle.inner().large_values);
         let could_end_session = self.handle.auth().could_end(auth, &identity, claim.lease, is_new);
         let mut permission = self.handle.auth().watch_permission(&identity);
         if !wait.is_zero() {
@@ -114,7 +115,7 @@ impl Locks<'_> {
             })
         };
         // Many waits can have the same deadline.
-        let left = self.handle.give_up_in_turn(identity.user.clone(), claim.lease, leave).await;
+        let left = self.handle.give_up_in_turn(identity.tenant().to_owned(), claim.lease, leave).await;
         match left.ok_or(Unavailable::TooManyRequests)?? {
             // Granted at the last moment, or while this member was behind. Another request may have returned that to its client.
             GiveUpOutcome::Stays { .. } => match permission.check(rights_to(&claim)) {
@@ -158,7 +159,7 @@ impl Locks<'_> {
     ) -> Result<(Decision, ClaimGuard), Error> {
         let ClaimProposal { recipe, records, gives_back, places } = proposal;
         let gives_back =
-            gives_back.map(|extent| GiveBack { user: identity.user.clone(), records: records.clone(), extent });
+            gives_back.map(|extent| GiveBack { user: identity.tenant().to_owned(), records: records.clone(), extent });
         let handle = self.handle.clone();
         let proposed = Box::pin(async move { handle.run(identity, recipe).await });
         let (revision, outcome, guard) = self.guarded(gives_back, proposed).await?;

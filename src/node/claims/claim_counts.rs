@@ -71,7 +71,7 @@ impl Locks<'_> {
         if lines.iter().all(|(_, kvs)| kvs.len() <= KEYS_AT_ONCE) {
             return Ok(ClaimCounts::of(place, lines, limit));
         }
-        let _turn = self.handle.inner().followed_keys.turn(&identity.user).await;
+        let _turn = self.handle.inner().followed_keys.turn(identity.tenant()).await;
         Ok(beside_other_tasks(|| ClaimCounts::of(place, lines, limit)))
     }
 }

@@ -4,6 +4,8 @@ use bytes::Bytes;
 use model::{KeyValue, LeaseId, Revision};
 use recipes::{ClaimStatus, Claimed, Place};
 
+use crate::coordination::large_values::LargeValues;
+
 /// A claim: a place in line, or several that belong together.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Claim {
@@ -85,6 +87,12 @@ pub struct Session {
 }
 
 impl Claim {
+    /// Replaces its large values by shared ones, before its request waits.
+    pub(crate) fn share_values(&mut self, values: &LargeValues) {
+        values.share(&self.record, &mut self.value);
+        self.holder.iter_mut().for_each(|holder| values.share_kv(holder));
+    }
+
     pub(crate) fn new(record: Bytes, places: Vec<Place>, claimed: Claimed, revision: Revision) -> Self {
         let Claimed { key, token, lease, value, status, holder } = claimed;
         Self { record, places, key, token, lease, value, status, holder, revision }

@@ -204,7 +204,7 @@ impl Locks<'_> {
                 member.forget_request(&identity, executed).await
             };
             member
-                .give_up_in_turn(identity.user.clone(), lease, run)
+                .give_up_in_turn(identity.tenant().to_owned(), lease, run)
                 .await
                 .unwrap_or(Err(Unavailable::TooManyRequests.into()))
         });

@@ -33,8 +33,11 @@ impl Elections<'_> {
     /// Dropping the future gives up a candidacy that it made.
     pub async fn nominate(self, identity: Identity, nominate: Nominate, wait: Duration) -> Result<ClaimOutcome, Error> {
         let (prefix, deadline) = (nominate.prefix.clone(), Instant::now() + wait);
-        let gives_back =
-            GiveBack { user: identity.user.clone(), records: candidates(&prefix), extent: GiveUpExtent::IfUnseen };
+        let gives_back = GiveBack {
+            user: identity.tenant().to_owned(),
+            records: candidates(&prefix),
+            extent: GiveUpExtent::IfUnseen,
+        };
         // From before the proposal, because the client can lose its rights before it gets the outcome.
         let auth = self.handle.auth().if_enabled();
         let (revision, outcome, place) =
@@ -47,6 +50,7 @@ impl Elections<'_> {
         if claim.is_held() {
             return Ok(place.keep(ClaimOutcome::Held { claim, was_held: !is_new }));
         }
+        claim.share_values(&self.handle.inner().large_values);
         let own = self.handle.auth().could_end(auth, &identity, claim.lease, is_new).then_some(claim.token);
         let mut permission = self.handle.auth().watch_permission(&identity);
         while !claim.is_held() && Instant::now() < deadline {
@@ -72,7 +76,7 @@ impl Elections<'_> {
     ) -> Result<Option<Claim>, Error> {
         let range = KeyRange::prefix(prefix.clone());
         let is_large = self.handle.context().reader.size_within(&range).keys > MANY_KEYS;
-        let turn = if is_large { Some(self.handle.inner().followed_keys.turn(&identity.user).await) } else { None };
+        let turn = if is_large { Some(self.handle.inner().followed_keys.turn(identity.tenant()).await) } else { None };
         let read = self.handle.range(identity, RangeRequest { serializable: true, ..RangeRequest::new(range) }).await?;
         let (kvs, revision) = (read.kvs, read.revision);
         let rank = move || Standings::of(prefix, &kvs).candidacy(lease, revision);
@@ -101,7 +105,7 @@ impl Elections<'_> {
             }
             Err(rejection) => {
                 let give_up = GiveUp { record: key.clone(), token: own, extent: GiveUpExtent::Whole };
-                let (fill, user) = (FillVacancy { prefix: prefix.clone() }, identity.user.clone());
+                let (fill, user) = (FillVacancy { prefix: prefix.clone() }, identity.tenant().to_owned());
                 let member = self.handle.plain();
                 let ended = tokio::spawn(async move {
                     let run = || async {

@@ -196,7 +196,7 @@ impl Handle {
     ) -> Result<KeyFollower, Error> {
         let followed = &self.inner().followed_keys;
         let _turn = if self.context().reader.size_within(&range).keys > MANY_KEYS {
-            let turn = timeout(self.config().request_timeout(), followed.turn(&caller.user)).await;
+            let turn = timeout(self.config().request_timeout(), followed.turn(caller.tenant())).await;
             Some(turn.map_err(|_elapsed| Unavailable::TooManyRequests)?)
         } else {
             None
@@ -215,7 +215,7 @@ impl Handle {
 
     async fn watch_from(&self, caller: &Identity, range: &KeyRange, seen: Revision) -> WatchStream {
         let stream = self.watch(QUEUED_MESSAGES);
-        stream.set_reader(ReaderId::of_user(&caller.user));
+        stream.set_reader(ReaderId::of_user(caller.tenant()));
         stream.create(WatchRequest::new(range.clone()).starting_at(seen.next())).await;
         stream
     }

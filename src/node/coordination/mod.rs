@@ -6,6 +6,7 @@ pub(crate) mod client_wait;
 pub(crate) mod cron;
 pub(crate) mod idempotency;
 pub(crate) mod key_follower;
+pub(crate) mod large_values;
 pub(crate) mod queues;
 pub(crate) mod shared_follower;
 pub(crate) mod synchronisers;

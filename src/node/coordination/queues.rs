@@ -113,7 +113,7 @@ impl Queues<'_> {
     /// Waits until a message may have become available after revision `seen`: a new message, an ended hold, or compacted history.
     async fn something_to_take(self, caller: &Identity, take: &Take, seen: Revision) -> Result<(), Unavailable> {
         let stream = self.handle.watch(QUEUED_MESSAGES);
-        stream.set_reader(ReaderId::of_user(&caller.user));
+        stream.set_reader(ReaderId::of_user(caller.tenant()));
         for prefix in [&take.messages, &take.holds] {
             stream.create(WatchRequest::new(KeyRange::prefix(prefix.clone())).starting_at(seen.next())).await;
         }

@@ -127,14 +127,15 @@ impl Barriers<'_> {
         let ready = Bytes::from([&prefix[..], b"ready"].concat());
         // No party returns to a round that is ready, and the round may be ready because of this party.
         let gives_back = GiveBack {
-            user: identity.user.clone(),
+            user: identity.tenant().to_owned(),
             records: waiters.clone(),
             extent: GiveUpExtent::IfUncounted(ready),
         };
         let (revision, outcome, place) = self.take_place(identity.clone(), gives_back, enter).await?;
-        let EnterOutcome::Entering { party, is_new, generation, present } = outcome else {
+        let EnterOutcome::Entering { mut party, is_new, generation, present } = outcome else {
             return Ok((revision, place.keep(WaitOutcome::Decided(outcome))));
         };
+        self.handle.inner().large_values.share_kv(&mut party);
         let mut permission = self.handle.auth().watch_permission(&identity);
         let may_enter = |rights: &Rights| rights.may_have_place(&waiters, &party.key);
         let own = party.clone();
@@ -214,11 +215,12 @@ impl Barriers<'_> {
         let prefix = arrive.prefix.clone();
         let parties = Bytes::from([&prefix[..], b"parties/"].concat());
         let gives_back =
-            GiveBack { user: identity.user.clone(), records: parties.clone(), extent: GiveUpExtent::IfUnseen };
+            GiveBack { user: identity.tenant().to_owned(), records: parties.clone(), extent: GiveUpExtent::IfUnseen };
         let (revision, outcome, place) = self.take_place(identity.clone(), gives_back, arrive).await?;
-        let ArriveOutcome::Waiting { party, is_new, generation, arrived } = outcome else {
+        let ArriveOutcome::Waiting { mut party, is_new, generation, arrived } = outcome else {
             return Ok((revision, place.keep(WaitOutcome::Decided(outcome))));
         };
+        self.handle.inner().large_values.share_kv(&mut party);
         let mut permission = self.handle.auth().watch_permission(&identity);
         let may_arrive = |rights: &Rights| rights.may_have_place(&parties, &party.key);
         let own = party.clone();

@@ -95,7 +95,7 @@ impl Drop for DisconnectGrace {
         tokio::spawn(async move {
             // If this fails the session ends with its TTL.
             let end = || Box::pin(handle.sessions().end_in(&identity, session, seconds));
-            if let Some(Err(error)) = handle.give_up_in_turn(identity.user.clone(), lease, end).await {
+            if let Some(Err(error)) = handle.give_up_in_turn(identity.tenant().to_owned(), lease, end).await {
                 tracing::debug!(%error, lease = lease.get(), "could not shorten a session whose stream closed");
             }
         });

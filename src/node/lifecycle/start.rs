@@ -17,6 +17,7 @@ use crate::claims::waiters;
 use crate::cluster_health::HealthCache;
 use crate::config::Config;
 use crate::context::Context;
+use crate::coordination::large_values::LargeValues;
 use crate::coordination::timer_clock::TimerClock;
 use crate::followed_keys::FollowedKeys;
 use crate::handle::{Handle, Inner};
@@ -212,6 +213,7 @@ fn spawn_services(
         large_reads: LongRequests::large_reads(),
         user_writes: KeyedSemaphore::new(crate::request_size::USER_PLACES as usize),
         woken_writes: WokenWrites::default(),
+        large_values: LargeValues::default(),
         followed_keys: FollowedKeys::default(),
         defragment: Arc::default(),
         comparison,

@@ -109,7 +109,7 @@ impl Changes {
         pointers: Pointers,
     ) -> Self {
         let stream = rest.handle.watch(QUEUED_MESSAGES);
-        stream.set_reader(ReaderId::of_user(&caller.user));
+        stream.set_reader(ReaderId::of_user(caller.tenant()));
         for layer in 0..selection.layers.len() {
             stream.create(WatchRequest::new(selection.range_of(layer)).starting_at(seen.next())).await;
         }

@@ -90,7 +90,7 @@ impl KeyStream {
     async fn live_after(&mut self, revision: Revision) -> Phase {
         self.sent = revision;
         let stream = self.rest.handle.watch(QUEUED_MESSAGES);
-        stream.set_reader(ReaderId::of_user(&self.options.caller.user));
+        stream.set_reader(ReaderId::of_user(self.options.caller.tenant()));
         stream.create(WatchRequest::new(self.options.range.clone()).starting_at(revision.next())).await;
         Phase::Live { stream, pending: None }
     }

@@ -290,7 +290,7 @@ impl ListStream {
         (self.seen, self.due) = (revision, Instant::now());
         self.changed = ChangedNames::default();
         let stream = self.rest.handle.watch(QUEUED_MESSAGES);
-        stream.set_reader(ReaderId::of_user(&self.list.caller.user));
+        stream.set_reader(ReaderId::of_user(self.list.caller.tenant()));
         let range = KeyRange::prefix(self.list.prefix.clone());
         stream.create(WatchRequest::new(range).starting_at(revision.next())).await;
         Phase::Live(stream)

@@ -26,16 +26,16 @@ where
         return next(request).await;
     }
     let (mut parts, body) = request.into_parts();
-    let user = caller::identify_early(&mut parts, rest).await;
+    let tenant = caller::identify_early(&mut parts, rest).await;
     if is_costly && !is_read {
-        parts.extensions.insert(rest.paces.of(&user));
+        parts.extensions.insert(rest.paces.of(&tenant));
     }
     let request = Request::from_parts(parts, body);
     if is_waiting_write && !is_costly {
         let answer = pin!(next(request));
-        return rest.paces.run_waiting(&user, answer).await;
+        return rest.paces.run_waiting(&tenant, answer).await;
     }
-    let is_paced = (is_costly && !user.is_empty()) || may_wait(&request);
-    let response = if is_paced { rest.paces.of(&user).run(next(request)).await } else { next(request).await };
-    if is_stream(&response) { rest.paces.of(&user).stream(response) } else { response }
+    let is_paced = (is_costly && !tenant.is_empty()) || may_wait(&request);
+    let response = if is_paced { rest.paces.of(&tenant).run(next(request)).await } else { next(request).await };
+    if is_stream(&response) { rest.paces.of(&tenant).stream(response) } else { response }
 }

@@ -4,10 +4,6 @@
 //! This layer replaces a ticket by the token of the request that asked for the ticket, so no other code handles tickets. A ticket is valid only at
 //! the member that issued it. Behind a balancer without sticky sessions, follow streams with `fetch`, which can send the token.
 
-use std::sync::Arc;
-
-use api::TokenGrant;
-use axum::Extension;
 use axum::extract::{Request, State};
 use axum::http::header::AUTHORIZATION;
 use axum::http::{HeaderMap, HeaderValue, StatusCode, Uri};
@@ -78,7 +74,6 @@ pub(crate) async fn issue(
     caller: Caller,
     query: Query,
     headers: HeaderMap,
-    token_grant: Option<Extension<Arc<TokenGrant>>>,
     Json(TicketRequest { stream }): Json<TicketRequest>,
 ) -> Result<Response, Problem> {
     query.finish()?;
@@ -88,8 +83,7 @@ pub(crate) async fn issue(
     }
     // A copy: the header would keep the memory of the whole request.
     let authorization = headers.get(AUTHORIZATION).and_then(|token| HeaderValue::from_bytes(token.as_bytes()).ok());
-    let tenant = token_grant.as_ref().map_or(&caller.user, |token_grant| &token_grant.tenant);
-    let ticket = rest.tickets.issue((tenant, &caller.user), stream.clone(), authorization)?;
+    let ticket = rest.tickets.issue((caller.tenant(), &caller.user), stream.clone(), authorization)?;
     let joint = if stream.contains('?') { '&' } else { '?' };
     let url = format!("{stream}{joint}ticket={ticket}");
     Ok(reply(StatusCode::CREATED, rest.handle.revision(), [], &IssuedTicket { url, expires_in: LIFE.into() }))

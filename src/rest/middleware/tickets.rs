@@ -29,7 +29,7 @@ pub(crate) struct Tickets(Mutex<HashMap<String, Ticket>>);
 
 #[derive(Debug)]
 struct Ticket {
-    /// The user, or the [tenant](api::TokenGrant::tenant) of an access token.
+    /// See [`model::Identity::tenant`].
     tenant: String,
     user: String,
     stream: String,

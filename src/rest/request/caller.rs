@@ -62,13 +62,13 @@ pub(crate) async fn identify(parts: &Parts, rest: &Rest) -> Result<(Identity, Op
     Ok((identity, None))
 }
 
-/// The name of the caller for a layer; empty if it has none. The request keeps the caller, so that its handler need not identify it again.
+/// The [tenant](Identity::tenant) of the caller for a layer; empty if it has none. The request keeps the caller, so that its handler need not identify it again.
 pub(crate) async fn identify_early(parts: &mut Parts, rest: &Rest) -> String {
     match identify(parts, rest).await {
         Ok((identity, expires_at)) if !identity.user.is_empty() => {
-            let user = identity.user.clone();
+            let tenant = identity.tenant().to_owned();
             parts.extensions.insert(Caller(identity, expires_at));
-            user
+            tenant
         }
         Ok(_) | Err(_) => String::new(),
     }

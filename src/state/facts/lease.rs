@@ -16,8 +16,8 @@ use recipes::{InUse, ResourceCounts, SESSION_RECORDS, contender_key, is_session_
 use crate::format::{self, LeaseRecord};
 use crate::{DataSize, Fault};
 
-/// Maximum number of exempt keys that the check of a lease passes.
-const EXEMPT_KEYS_MAX: usize = 1000;
+/// Maximum number of exempt keys that the check of a lease passes. One request can cause thousands of these checks.
+const EXEMPT_KEYS_MAX: usize = 100;
 
 /// Maximum number of leases of a user other than root, or of a subject with all its tokens.
 const USER_LEASES_MAX: usize = if cfg!(test) { 200 } else { 200_000 };

@@ -154,7 +154,7 @@ fn a_transaction_rewrites_few_large_values() {
 fn the_stored_answers_of_a_user_do_not_stop_the_trip_of_a_large_barrier() {
     let (mut rig, user) = (secured(), subject("u", &READ_WRITE, "/a/"));
     let arrive = |lease| {
-        let session = Session::New(OpenSession { lease: LeaseId::new(lease), ttl: 60, record: None });
+        let session = Session::New(session("a", lease));
         recipes::Command::Arrive(Arrive { prefix: bytes("/a/barrier/"), session, parties: 2, generation: None })
     };
     run(&mut rig, &user, Command::Recipe(arrive(1).encode())).unwrap();
