@@ -114,15 +114,15 @@ impl Pace {
     pub async fn run(&self, request: impl Future<Output = Response>) -> Response {
         let step = if self.has_name { Step::BesideOtherTasks } else { Step::Exclusive };
         let response = self.drive(request, || step).await;
-        self.announce_sending(response.body().size_hint().lower()).await;
+        self.count_sending(response.body().size_hint().lower());
         response
     }
 
-    /// Counts the work for bytes that a connection is about to send.
-    async fn announce_sending(&self, bytes: u64) {
+    /// Counts the work for bytes that a connection is about to send. The next step of the user makes the pause. The bytes must not wait
+    /// for it: no limit of memory counts them yet, and thousands of other answers can be rendered meanwhile.
+    fn count_sending(&self, bytes: u64) {
         if bytes >= COSTLY_BYTES {
-            // On the heap, because each stream has this future.
-            Box::pin(self.announce(SENT_KIB_WORK * u32::try_from(bytes / 1024).unwrap_or(u32::MAX))).await;
+            self.count_ahead(SENT_KIB_WORK * u32::try_from(bytes / 1024).unwrap_or(u32::MAX));
         }
     }
 
@@ -141,21 +141,17 @@ impl Pace {
         LargeTurn { pace: self, _only: only }
     }
 
-    /// Waits for a pause that is due, and counts work that follows where it cannot be measured.
-    async fn announce(&self, work: Duration) {
-        if self.pause_due().is_some() {
-            drop(self.turn().await);
-        }
-        self.count_ahead(work);
-    }
-
-    /// Announces work of a gRPC stream. A separate task waits for the pause, because the stream of a client that does not read is not polled, and
+    /// Waits for a pause that is due, and counts work of a gRPC stream that cannot be measured. A separate task waits for the pause, because the stream of a client that does not read is not polled, and
     /// would keep the turn.
     pub(crate) async fn announce_for_stream(self: Arc<Self>, work: Duration) {
         if self.pause_due().is_none() {
             return self.count_ahead(work);
         }
-        in_own_task(async move { self.announce(work).await }).await;
+        in_own_task(async move {
+            drop(self.turn().await);
+            self.count_ahead(work);
+        })
+        .await;
     }
 
     /// Adds work that begins now.
@@ -200,7 +196,7 @@ impl Pace {
                 (self, body.into_data_stream()),
                 move |(pace, mut frames)| async move {
                     let frame = pace.drive(frames.next(), next_step).await?;
-                    pace.announce_sending(frame.as_ref().map_or(0, |bytes| bytes.len() as u64)).await;
+                    pace.count_sending(frame.as_ref().map_or(0, |bytes| bytes.len() as u64));
                     if pace.has_name {
                         pace.count_ahead(WAKE_WORK);
                     }
@@ -278,6 +274,16 @@ mod tests {
             futures::future::join_all((0..20).map(|_| pace.run(answer()))).await;
             assert_eq!(begun.elapsed() > Duration::ZERO, has_pauses);
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_rendered_answer_does_not_wait_for_a_pause() {
+        let pace = Paces::default().of("busy");
+        let answer = async {
+            pace.count_ahead(SLICE);
+            Response::new(Body::from(vec![0; 1 << 20]))
+        };
+        assert!(pace.run(answer).now_or_never().is_some());
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
