@@ -105,7 +105,7 @@ mod tests {
     #[tokio::test]
     async fn large_work_waits_for_the_turns_of_its_own_user() {
         let rendering = Rendering { turns: KeyedSemaphore::new(1), ..Rendering::default() };
-        let turns = rendering.turns.of(&"user busy".into());
+        let turns = rendering.turns.of(&"tenant busy".into());
         let _turn = turns.acquire().await.unwrap();
         let runs = |user: &str, bytes| {
             let caller = Identity { user: user.to_owned(), ..Identity::default() };

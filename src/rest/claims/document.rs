@@ -12,6 +12,7 @@ use crate::locks::holder::locks_of;
 use crate::problem::documents::{Holder, Mode};
 use crate::request::resource::Resource;
 use crate::sessions::record::Lifetime;
+use crate::sessions::record::expires_in;
 use crate::state::Rest;
 
 /// A session's place in the queue of a lock.
@@ -97,7 +98,8 @@ impl ClaimDocument {
     pub(crate) async fn of(rest: &Rest, caller: &Identity, resource: &Resource, claim: &Claim) -> Self {
         let holder = match &claim.holder {
             Some(kv) if !claim.is_held() => {
-                Some(Holder::of(rest, caller, resource, kv).await.with_life(rest, kv).await)
+                let life = expires_in(rest, kv.lease).await;
+                Some(Holder::of(rest, caller, resource, kv).await.with_life(life))
             }
             _ => None,
         };

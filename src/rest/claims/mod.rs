@@ -32,6 +32,7 @@ use crate::request::reply::{not_modified, reply};
 use crate::request::resource::Resource;
 use crate::request::wait;
 use crate::sessions::participation::Participation;
+use crate::sessions::record::expires_in;
 use crate::state::Rest;
 
 /// `Retry-After` of a claim that waits: the pace for clients that poll without `wait`.
@@ -108,7 +109,10 @@ async fn refusal(rest: &Rest, caller: &Identity, resource: &Resource, outcome: C
         ClaimOutcome::Held { .. } | ClaimOutcome::Queued { .. } => unreachable!("the claim was made"),
     };
     let holder = match &kv {
-        Some(kv) => Some(Holder::of(rest, caller, resource, kv).await.with_life(rest, kv).await),
+        Some(kv) => {
+            let life = expires_in(rest, kv.lease).await;
+            Some(Holder::of(rest, caller, resource, kv).await.with_life(life))
+        }
         None => None,
     };
     let who = holder.as_ref().map_or("other sessions", |holder| holder.name.as_deref().unwrap_or(&holder.session));

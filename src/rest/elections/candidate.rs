@@ -156,12 +156,13 @@ impl Leader {
         Some(Self { candidate, token: token.get(), since, expires_in: None })
     }
 
+    /// The remaining lifetime of the leader's session.
+    pub(crate) async fn life(rest: &Rest, ranking: &Ranking) -> Option<Span> {
+        expires_in(rest, ranking.line.first()?.lease).await
+    }
+
     /// The same with the remaining lifetime of its session.
-    pub(crate) async fn with_life(self, rest: &Rest, ranking: &Ranking) -> Self {
-        let expires_in = match ranking.line.first() {
-            Some(kv) => expires_in(rest, kv.lease).await,
-            None => None,
-        };
+    pub(crate) fn with_life(self, expires_in: Option<Span>) -> Self {
         Self { expires_in, ..self }
     }
 }
@@ -197,6 +198,6 @@ async fn leader_before(rest: &Rest, caller: &Identity, election: &Resource, clai
     } else {
         ranking(election, once(claim.holder.as_ref()?))
     };
-    let leader = Leader::of(at, election, &ranking).await?;
-    Some(leader.with_life(rest, &ranking).await)
+    let life = Leader::life(rest, &ranking).await;
+    Some(Leader::of(at, election, &ranking).await?.with_life(life))
 }

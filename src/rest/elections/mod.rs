@@ -263,10 +263,9 @@ pub(crate) async fn show(rest: Rest, caller: Caller, election: Resource) -> Resu
     rest.check_lines(&caller, once(&election.prefix()))?;
     let keys = rest.handle.keys(&caller, KeyRange::prefix(election.prefix())).await.map_err(Problem::of_read)?;
     let (ranking, revision) = (render(bytes_of(keys.iter()), || ranking(&election, keys.iter())), keys.revision());
+    let life = Leader::life(&rest, &ranking).await;
     let mut shown = Election::of(rest.at(&caller, revision), &election, &ranking).await;
-    if let Some(leader) = shown.leader.take() {
-        shown.leader = Some(leader.with_life(&rest, &ranking).await);
-    }
+    shown.leader = shown.leader.map(|leader| leader.with_life(life));
     let candidates = candidates(&rest, &caller, &election, &ranking).await;
     let state = ElectionState { election: shown, candidates };
     Ok(reply(StatusCode::OK, revision, [], &state))

@@ -9,9 +9,10 @@ use tokio::task::coop::consume_budget;
 use utoipa::ToSchema;
 
 use crate::problem::documents::{Holder, Mode};
+use crate::request::duration::Span;
 use crate::request::resource::{Resource, claim_of_key};
 use crate::request::timestamp::Timestamp;
-use crate::sessions::record::{SessionRecord, expires_in};
+use crate::sessions::record::SessionRecord;
 use crate::state::{ReadAt, Rest};
 
 /// A claim that waits.
@@ -75,8 +76,8 @@ impl Holder {
     }
 
     /// The same with the remaining lifetime of its session.
-    pub(crate) async fn with_life(self, rest: &Rest, kv: &KeyValue) -> Self {
-        Self { expires_in: expires_in(rest, kv.lease).await, ..self }
+    pub(crate) fn with_life(self, expires_in: Option<Span>) -> Self {
+        Self { expires_in, ..self }
     }
 }
 

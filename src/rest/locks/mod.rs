@@ -26,6 +26,7 @@ use crate::request::page::{Page, PageParams, PageSize, PageToken};
 use crate::request::query::Query;
 use crate::request::reply::reply;
 use crate::request::resource::{Named, Resource};
+use crate::sessions::record::expires_in;
 use crate::state::{ReadAt, Rest};
 
 /// A lock.
@@ -96,10 +97,12 @@ pub(crate) async fn show(
     query.finish()?;
     let Line { holder, waiters, has_more, claims, revision } =
         Line::read(&rest, &caller, &prefix, &page).await.map_err(|error| page.problem(error))?;
+    let life = match &holder {
+        Some(kv) => expires_in(&rest, kv.lease).await,
+        None => None,
+    };
     let mut lock = Lock::of(rest.at(&caller, revision), &resource, holder.as_ref(), claims).await;
-    if let (Some(shown), Some(kv)) = (lock.holder.take(), &holder) {
-        lock.holder = Some(shown.with_life(&rest, kv).await);
-    }
+    lock.holder = lock.holder.map(|holder| holder.with_life(life));
     let queue = queue_of(&rest, &caller, &resource, waiters.iter().collect()).await;
     let last = waiters[..queue.len()].last().filter(|_| has_more || queue.len() < waiters.len());
     let state = LockState {

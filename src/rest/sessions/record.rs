@@ -99,6 +99,8 @@ impl Lifetime {
 }
 
 /// Time until a session expires, if the leader answers in time.
+///
+/// It waits for the leader, and thousands of requests can wait together. So call it before you copy a large value into a document.
 pub(crate) async fn expires_in(rest: &Rest, lease: LeaseId) -> Option<Span> {
     lifetimes(rest, &[lease]).await?.pop().flatten().map(remaining)
 }
