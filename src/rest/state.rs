@@ -105,7 +105,7 @@ impl Rest {
 
     /// Counts the `bytes` that a stream keeps as keys that its user follows. A few bytes need no reservation, because the request counts for them.
     pub(crate) fn count_kept(&self, caller: &Identity, bytes: usize) -> Result<Option<MemoryReservation>, Error> {
-        (bytes > UNCOUNTED_BYTES_MAX).then(|| self.handle.reserve_followed(&caller.user, bytes)).transpose()
+        (bytes > UNCOUNTED_BYTES_MAX).then(|| self.handle.reserve_followed(caller.tenant(), bytes)).transpose()
     }
 
     /// Waits for `answer`, unless the member stops before. Dropping `answer` cancels its operation.

@@ -53,7 +53,9 @@ impl TokenGrant {
                 continue;
             }
             add(&mut parts, &token.scopes, place, &namespace);
-            home.get_or_insert(namespace);
+            // In the namespace `-`, only prefixes separate tenants.
+            let prefix = place.prefix.as_deref().filter(|_| namespace.is_verbatim());
+            home.get_or_insert((namespace, prefix.unwrap_or_default()));
         }
         // An issuer that is limited to some namespaces cannot grant access to others. A token with places is limited to
         // those.
@@ -62,10 +64,10 @@ impl TokenGrant {
         let subject = format!("{}#{}", token.issuer, token.subject);
         let left = token.expires_at.duration_since(SystemTime::now()).unwrap_or_default();
         let expires_at = token.expires_at.duration_since(UNIX_EPOCH).unwrap_or_default();
-        let home = home.unwrap_or_default();
+        let (home, prefix) = home.unwrap_or_default();
         let grant = grant
             .ok_or(Refusal::Claims)?
-            .of_tenant(&token.issuer, home.as_str())
+            .of_tenant(&token.issuer, &[home.as_str(), prefix].join("#"))
             .until(u64::try_from(expires_at.as_millis()).unwrap_or(u64::MAX), token.withdrawal.flag());
         Ok(Self {
             identity: Identity::of_subject(subject, Arc::new(grant)),

@@ -153,3 +153,17 @@ fn what_cannot_be_carried_is_refused() {
         (0..200).map(|place| format!("{{\"ns\": \"{place:060}\", \"prefix\": \"{place:0100}\"}}")).collect();
     assert!(TokenGrant::of(token("sync:read", Some(&format!("[{}]", places.join(",")))), &issuer(&[])).is_err());
 }
+
+#[test]
+fn the_subjects_of_one_issuer_and_namespace_are_one_tenant() {
+    let tenant = |issued_by: &str, subject: &str, coord| {
+        let token = AccessToken { issuer: issued_by.into(), subject: subject.into(), ..token("kv:read", Some(coord)) };
+        TokenGrant::of(token, &issuer(&[])).expect("a grant").identity.tenant().to_owned()
+    };
+    let shop = tenant("a", "one", r#"[{"ns": "shop"}]"#);
+    assert_eq!(shop, tenant("a", "two", r#"[{"ns": "shop", "prefix": "x"}, {"ns": "other"}]"#));
+    assert_ne!(shop, tenant("b", "one", r#"[{"ns": "shop"}]"#));
+    assert_ne!(shop, tenant("a", "one", r#"[{"ns": "other"}]"#));
+    let verbatim = [r#"[{"ns": "-", "prefix": "x"}]"#, r#"[{"ns": "-", "prefix": "y"}]"#];
+    assert_ne!(tenant("a", "one", verbatim[0]), tenant("a", "one", verbatim[1]));
+}

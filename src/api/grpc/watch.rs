@@ -39,7 +39,7 @@ const BURST_MAX: usize = 32;
 /// Memory of a watcher in bytes, without its range.
 const WATCHER_BYTES: usize = 1024;
 
-/// Maximum number of watchers of one authenticated user that is not root. One task serves the watchers of all users.
+/// Maximum number of watchers of one [tenant](model::Identity::tenant) that is not root. One task serves the watchers of all users.
 const USER_WATCHERS_MAX: usize = 50_000;
 
 /// The watcher id in responses about all watchers of a stream, or about none.
@@ -302,7 +302,7 @@ impl Session {
         memory.grow(bytes_of(range)).ok()?;
         let auth = self.context.handle().auth();
         let permit = if auth.is_enabled() && auth.permit_root(&self.identity).is_err() {
-            Some(self.user_watchers.of(&self.identity.owner().into_owned().into()).try_acquire_owned().ok()?)
+            Some(self.user_watchers.of(&self.identity.tenant().to_owned().into()).try_acquire_owned().ok()?)
         } else {
             None
         };
@@ -323,7 +323,7 @@ impl Session {
         auth.with_catch_up(&identity, || auth.permit_read(&identity, &request.range)).await.map_err(status)?;
         self.expires_at = expires_at;
         self.large.set_user(self.context.paces(), identity.tenant());
-        self.watchers.set_reader(self.account.responses().reader(&identity.user));
+        self.watchers.set_reader(self.account.responses().reader(identity.tenant()));
         self.identity = identity;
         Ok(())
     }

@@ -219,7 +219,7 @@ impl Locks<'_> {
     }
 
     async fn watch_claim(self, identity: &Identity, claim: &Claim, notify_on: NotifyOn) -> Result<ClaimWatch, Error> {
-        let (places, user, seen_at) = (claim.places.clone(), identity.user.clone(), claim.revision);
+        let (places, user, seen_at) = (claim.places.clone(), identity.tenant().to_owned(), claim.revision);
         let claim = FollowedClaim { token: claim.token, lease: claim.lease, places, user };
         let followed = ClaimToWatch { claim, seen_at, notify_on };
         self.handle.inner().waiters.watch(followed).await

@@ -201,7 +201,7 @@ impl Handle {
         } else {
             None
         };
-        let mut memory = followed.reservation(&caller.user);
+        let mut memory = followed.reservation(caller.tenant());
         // A user above the limit is refused before the work of the read.
         memory.grow(0).map_err(too_many_keys)?;
         let mut keys =

@@ -193,7 +193,7 @@ impl WatchOptions {
         bytes: usize,
         frames: impl FnOnce() -> Result<Vec<Frame>, Problem>,
     ) -> Result<Counted<Vec<Frame>>, Problem> {
-        let reserve = |bytes| rest.handle.reserve_followed(&self.caller.user, bytes).map_err(Problem::of_read);
+        let reserve = |bytes| rest.handle.reserve_followed(self.caller.tenant(), bytes).map_err(Problem::of_read);
         let counted = || {
             // A user above the limit is refused before the work.
             reserve(0)?;
