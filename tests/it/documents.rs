@@ -112,8 +112,8 @@ fn every_link_leads_somewhere() {
 /// The rows of "Bounds for clients" in `docs/operations.md`: the beginning of each row, and the place of its numbers in
 /// the code.
 const BOUNDS: &[(&str, &str, &[&str])] = &[
-    ("connections | 65,536, but 2,048 less", "src/config/port.rs", &["MAX_CONNECTIONS\", default_value_t = 65_536)"]),
-    ("connections | 65,536, but 2,048 less", "src/api/server.rs", &["RESERVED_FILES: usize = 2048;"]),
+    ("connections | 65,536, or fewer if the", "src/config/port.rs", &["MAX_CONNECTIONS\", default_value_t = 65_536)"]),
+    ("connections | 65,536, or fewer if the", "src/api/server.rs", &["RESERVED_FILES: usize = 2048;"]),
     (
         "connections of one address | any number",
         "src/config/port.rs",
