@@ -141,8 +141,8 @@ impl Pace {
         LargeTurn { pace: self, _only: only }
     }
 
-    /// Waits for a pause that is due, and counts work of a gRPC stream that cannot be measured. A separate task waits for the pause, because the stream of a client that does not read is not polled, and
-    /// would keep the turn.
+    /// Waits for a pause that is due, and counts work of a gRPC stream that cannot be measured. A separate task waits for the
+    /// pause, because the stream of a client that does not read is not polled, and would keep the turn.
     pub(crate) async fn announce_for_stream(self: Arc<Self>, work: Duration) {
         if self.pause_due().is_none() {
             return self.count_ahead(work);

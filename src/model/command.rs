@@ -139,7 +139,7 @@ impl Identity {
         Self { user: name, auth_revision: 0, grant: Some(grant) }
     }
 
-    /// The name under which it shares processor time and connections with other clients. A user is its own tenant. All subjects of
+    /// The name under which it shares turns and limits with other clients. A user is its own tenant. All subjects of
     /// one issuer and namespace are one tenant, because a client can get tokens for many subjects.
     #[must_use]
     pub fn tenant(&self) -> &str {

@@ -102,7 +102,7 @@ pub(crate) struct Inner {
     pub(crate) session_streams: OpenStreams,
     pub(crate) long_reads: LongRequests,
     pub(crate) large_reads: LongRequests,
-    /// The [places](request_size::USER_PLACES) of each user among the writes under way.
+    /// The [places](request_size::USER_PLACES) of each tenant among the writes under way.
     pub(crate) user_writes: KeyedSemaphore,
     pub(crate) woken_writes: WokenWrites,
     pub(crate) large_values: LargeValues,

@@ -86,7 +86,7 @@ pub(crate) async fn wait_for_store(reader: &Reader) {
 
 /// The turns of the writes that waiting requests make after a change, such as taking a message.
 ///
-/// One change can wake thousands of them, and each can be long. So a user has only one of them under way.
+/// One change can wake thousands of them, and each can be long. So a tenant has only one of them under way.
 #[derive(Debug)]
 pub(crate) struct WokenWrites(KeyedSemaphore);
 

@@ -80,7 +80,7 @@ pub(crate) fn has_ranges(command: &Command) -> bool {
     sum_of_ranges(command, &|range| i64::from(range.is_wide())) > 0
 }
 
-/// Number of places that the writes of one user other than root can have at a member. All clients share the limit of writes under
+/// Number of places that the writes of one tenant other than root can have at a member. All clients share the limit of writes under
 /// way, which is five times as high.
 pub(crate) const USER_PLACES: u32 = 1000;
 

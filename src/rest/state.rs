@@ -48,7 +48,7 @@ pub(crate) struct Shared {
     pub(crate) access_tokens: Option<AccessTokens>,
     pub(crate) quota_usage: QuotaUsage,
     pub(crate) tickets: Tickets,
-    /// The places of each user for the sessions in its batches of keepalives.
+    /// The places of each tenant for the sessions in its batches of keepalives.
     pub(crate) batch_renewals: KeyedSemaphore,
     pub(crate) operations: Operations,
     pub(crate) lists: BTreeMap<ResourceKind, ReadFields>,

@@ -2,8 +2,8 @@
 //!
 //! At the connection limit, a new connection replaces the one with the lowest priority (`activity.rs`). If its address
 //! is at its own limit, the replaced one is of the same address; otherwise it is of an address with the most
-//! connections. A connection is only refused if all others are in use. The last places are reserved for addresses
-//! without a connection, so that no client can keep all others out.
+//! connections. A connection is only refused if all others are in use. Without authentication, the last places are reserved
+//! for addresses without a connection, so that no client can keep all others out.
 //!
 //! A user can have many addresses. So with authentication, the last places are for anonymous connections instead, and a
 //! new connection replaces one of these. Tenants share the other places (`shares.rs`).

@@ -23,7 +23,7 @@ use crate::state::Rest;
 /// Maximum number of sessions of one request.
 const SESSIONS_MAX: usize = 1000;
 
-/// Maximum number of sessions that the batches of one user renew at a time. All users share the queues to the leader, and a batch takes a place
+/// Maximum number of sessions that the batches of one tenant renew at a time. All tenants share the queues to the leader, and a batch takes a place
 /// there for each of its sessions.
 pub(crate) const RENEWING_MAX: usize = 8_000;
 
