@@ -445,6 +445,19 @@ mod tests {
     }
 
     #[test]
+    fn a_closed_store_has_deleted_its_merged_tables() {
+        let folder = tempfile::tempdir().unwrap();
+        let storage = FjallStorage::create(Directory::new(folder.path().join("store"), true, None)).unwrap();
+        for _ in 0..3 {
+            storage.ingest(&mut std::iter::once((Bytes::from_static(&[0x20, 1]), Some(Bytes::new())))).unwrap();
+        }
+        let tables = storage.partitions[0].path().join("tables");
+        storage.compact_first().unwrap();
+        drop(storage);
+        assert_eq!(std::fs::read_dir(tables).unwrap().count(), 1);
+    }
+
+    #[test]
     fn a_merge_removes_deleted_keys() {
         let folder = tempfile::tempdir().unwrap();
         let storage = FjallStorage::create(Directory::new(folder.path().join("store"), true, None)).unwrap();

@@ -3,7 +3,8 @@
 //!
 //! fjall deletes merged tables while it holds a lock that every reader needs. Deleting a table of 64 MiB can take as
 //! long as a hundred syncs (`reclaim`), and there are up to a dozen. So handles keep the old tables alive until the
-//! merge is over, and another thread deletes them.
+//! merge is over, and another thread deletes them. These handles end with the store. A later handle would delete its file
+//! while the store is opened again, or after a new table has got the same number.
 //!
 //! A merge that fills the disk would make the store fail, and no merge is urgent. So merges wait while free space is
 //! low, and leave it to the log and to flushes.
@@ -19,8 +20,8 @@ use std::fs::File;
 use std::io;
 use std::panic::RefUnwindSafe;
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Weak};
 
 use fjall::compaction::filter::{CompactionFilter, CompactionFilterResult, Context, Factory, ItemAccessor, Verdict};
 use fjall::{AbstractTree, Keyspace};
@@ -41,14 +42,24 @@ pub(crate) struct TableCompactions {
     /// Whether a caller waits for a merge, which is then not delayed.
     is_awaited: Arc<AtomicBool>,
     is_over: Arc<AtomicBool>,
-    /// The keyspace, while it is open. It refers to this value in turn, so `end` has to break the cycle.
-    keyspace: Arc<Mutex<Option<Keyspace>>>,
+    /// The keyspace refers to this value in turn, so `end` has to break the cycle.
+    open: Arc<Mutex<Option<OpenKeyspace>>>,
 }
+
+/// A keyspace while it is open.
+struct OpenKeyspace {
+    keyspace: Keyspace,
+    /// The handles of tables that recent merges have read.
+    held: Vec<Weak<HeldTables>>,
+}
+
+/// The result of [`deleted_tables`], until the merge is over or the store is closed.
+type HeldTables = Mutex<Option<Box<dyn FnMut() -> Vec<File> + Send>>>;
 
 impl TableCompactions {
     /// Must be called when the keyspace is open.
     pub(crate) fn begin(&self, keyspace: &Keyspace) {
-        *self.keyspace.lock() = Some(keyspace.clone());
+        *self.open.lock() = Some(OpenKeyspace { keyspace: keyspace.clone(), held: Vec::new() });
     }
 
     /// Runs a merge for which there is room, and for which the caller waits.
@@ -67,13 +78,16 @@ impl TableCompactions {
     /// Must be called before the keyspace is closed.
     pub(crate) fn end(&self) {
         self.is_over.store(true, Ordering::Release);
-        let keyspace = self.keyspace.lock().take();
-        drop(keyspace);
+        let Some(open) = self.open.lock().take() else { return };
+        for held in open.held.iter().filter_map(Weak::upgrade) {
+            let deleted = held.lock().take().map(|mut deleted| deleted());
+            deleted.into_iter().flatten().for_each(reclaim::file);
+        }
     }
 
     fn compaction(&self) -> TableCompaction {
-        let (keyspace, is_awaited) = (Arc::clone(&self.keyspace), Arc::clone(&self.is_awaited));
-        TableCompaction { keyspace, is_awaited, is_over: Arc::clone(&self.is_over), begun: None }
+        let (open, is_awaited) = (Arc::clone(&self.open), Arc::clone(&self.is_awaited));
+        TableCompaction { open, is_awaited, is_over: Arc::clone(&self.is_over), begun: None }
     }
 }
 
@@ -93,7 +107,7 @@ impl Factory for TableCompactions {
 
 /// One merge.
 struct TableCompaction {
-    keyspace: Arc<Mutex<Option<Keyspace>>>,
+    open: Arc<Mutex<Option<OpenKeyspace>>>,
     is_awaited: Arc<AtomicBool>,
     is_over: Arc<AtomicBool>,
     /// Set by the first record.
@@ -107,19 +121,26 @@ struct Begun {
     granted: usize,
 }
 
-impl TableCompaction {
-    fn begin(&self, keyspace: &Keyspace) -> Begun {
-        let (mut merged, mut count) = (deleted_tables(keyspace), 0);
+impl OpenKeyspace {
+    fn begin_merge(&mut self) -> Begun {
+        let held: Arc<HeldTables> = Arc::new(Mutex::new(Some(Box::new(deleted_tables(&self.keyspace)))));
+        self.held.retain(|held| held.strong_count() > 0);
+        self.held.push(Arc::downgrade(&held));
+        let mut count = 0;
         reclaim::found_by(move || {
+            let mut held = held.lock();
+            let Some(merged) = held.as_mut() else { return Some(Vec::new()) };
             let files = merged();
             // Tables are marked one by one. The marking is complete when their number no longer changes.
             let is_over = !files.is_empty() && files.len() == count;
             count = files.len();
-            is_over.then_some(files)
+            held.take_if(|_| is_over).map(|_| files)
         });
-        Begun { write_back: WriteBack::new(keyspace), path: keyspace.path().to_owned(), granted: 0 }
+        Begun { write_back: WriteBack::new(&self.keyspace), path: self.keyspace.path().to_owned(), granted: 0 }
     }
+}
 
+impl TableCompaction {
     /// Records that this many bytes will be written, and waits until there is room for them.
     fn write(&mut self, bytes: usize) -> io::Result<()> {
         if self.is_over.load(Ordering::Acquire) {
@@ -149,10 +170,8 @@ fn break_off() -> io::Error {
 
 impl CompactionFilter for TableCompaction {
     fn filter_item(&mut self, item: ItemAccessor<'_>, _: &Context) -> CompactionFilterResult {
-        if self.begun.is_none()
-            && let Some(keyspace) = self.keyspace.lock().clone()
-        {
-            self.begun = Some(self.begin(&keyspace));
+        if self.begun.is_none() {
+            self.begun = self.open.lock().as_mut().map(OpenKeyspace::begin_merge);
         }
         self.write(item.key().len() + item.value()?.len())?;
         Ok(Verdict::Keep)
