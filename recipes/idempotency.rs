@@ -145,10 +145,8 @@ impl Idempotent {
                     ledger.permit(command.permission().owner)?;
                     return apply(&command, ledger).map(IdempotentOutcome::First);
                 }
-                if lease.is_none() {
-                    return Ok(IdempotentOutcome::Reused);
-                }
             }
+            // Another client can have taken the id of an ended session. A stored outcome contains nothing of that client.
             return Ok(IdempotentOutcome::Before { revision, outcome });
         }
         let Some(command) = &self.command else { return Ok(IdempotentOutcome::Never) };
@@ -283,12 +281,8 @@ fn may_have_opened<L: Ledger>(command: &Command, lease: LeaseId, ledger: &mut L)
     if !ledger.owns_lease(lease) {
         return Ok(false);
     }
-    let open = match command {
-        Command::OpenSession(open) => Some(open),
-        command => opened_beside(command).map(|(open, _)| open),
-    };
-    let Some(OpenSession { lease: opened, record: Some(record), .. }) = open else { return Ok(true) };
-    let key = renamed(&record.key, *opened, lease);
+    let Some((open, record)) = opened_beside(command) else { return Ok(true) };
+    let key = renamed(record, open.lease, lease);
     Ok(ledger.as_member(|ledger| ledger.get(&key))?.is_some_and(|record| record.lease == lease))
 }
 

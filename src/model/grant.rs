@@ -89,7 +89,7 @@ impl Grant {
         Self { end: Some(TokenEnd { expires_at_ms, is_withdrawn }), ..self }
     }
 
-    /// The same rights, for a token of this issuer whose first namespace is `home`. In the namespace `-`, `home` includes the prefix.
+    /// The same rights, for a token of this issuer whose first namespace with rights is `home`. In the namespace `-`, `home` includes the prefix.
     #[must_use]
     pub fn of_tenant(self, issuer: &str, home: &str) -> Self {
         Self { tenant: Some(format!("\0{issuer}#{home}")), ..self }

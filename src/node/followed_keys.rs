@@ -39,7 +39,7 @@ impl Default for FollowedKeys {
 impl FollowedKeys {
     /// Waits until no other follower of a user reads many keys. Keys count only after they are read, so concurrent reads would pass the limit.
     pub(crate) async fn turn(&self, user: &str) -> OwnedSemaphorePermit {
-        let turns = self.long_reads.of(&Bytes::copy_from_slice(user.as_bytes()));
+        let turns = self.long_reads.of(user.as_bytes());
         turns.acquire_owned().await.expect("the semaphore is never closed")
     }
 

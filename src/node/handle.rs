@@ -430,7 +430,7 @@ impl Handle {
         let _places = if self.is_root(&identity) {
             None
         } else {
-            let of_user = self.inner.user_writes.of(&Bytes::copy_from_slice(identity.tenant().as_bytes()));
+            let of_user = self.inner.user_writes.of(identity.tenant().as_bytes());
             let places = request_size::places(&command);
             match Arc::clone(&of_user).try_acquire_many_owned(places) {
                 Ok(places) => Some(places),
@@ -490,7 +490,7 @@ impl Handle {
     ) -> Result<(Revision, recipes::Outcome), Error> {
         let command = match &self.request {
             Some(request) if recipes::Idempotent::is_for(&command) => {
-                request.once(&identity, self.wall_clock_ms(), Some(command))
+                request.once(&identity, self.lease_for_answer(), Some(command))
             }
             Some(_) | None => command,
         };

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
 use tokio::sync::Semaphore;
 
 use crate::weak_map::WeakMap;
@@ -11,7 +10,7 @@ use crate::weak_map::WeakMap;
 #[derive(Debug)]
 pub struct KeyedSemaphore {
     places: usize,
-    known: WeakMap<Bytes, Semaphore>,
+    known: WeakMap<Vec<u8>, Semaphore>,
 }
 
 impl KeyedSemaphore {
@@ -23,7 +22,7 @@ impl KeyedSemaphore {
 
     /// Returns the semaphore of a key.
     #[must_use]
-    pub fn of(&self, key: &Bytes) -> Arc<Semaphore> {
+    pub fn of(&self, key: &[u8]) -> Arc<Semaphore> {
         self.known.get_or_create(key, || Arc::new(Semaphore::new(self.places)))
     }
 }

@@ -9,7 +9,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use state::Reader;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
@@ -69,7 +68,7 @@ impl LongRequests {
 
     /// Waits until a request of `user` may begin.
     pub(crate) async fn acquire(&self, user: &str) -> Result<LongRequestPermit, Unavailable> {
-        let own = self.users.of(&Bytes::copy_from_slice(user.as_bytes()));
+        let own = self.users.of(user.as_bytes());
         let own = own.acquire_owned().await.map_err(|_closed| Unavailable::Stopped)?;
         let of_all = Arc::clone(&self.all).acquire_owned().await.map_err(|_closed| Unavailable::Stopped)?;
         Ok(LongRequestPermit { _own: own, _of_all: of_all })
@@ -99,7 +98,7 @@ impl Default for WokenWrites {
 impl WokenWrites {
     /// Waits for the earlier woken writes of `user`, and for the flush of their data. Keep the result until the write has ended.
     pub(crate) async fn turn(&self, user: &str, reader: &Reader) -> OwnedSemaphorePermit {
-        let turn = self.0.of(&Bytes::copy_from_slice(user.as_bytes())).acquire_owned().await;
+        let turn = self.0.of(user.as_bytes()).acquire_owned().await;
         let flushed = async {
             while reader.unflushed_bytes() > UNFLUSHED_BYTES_MAX {
                 tokio::time::sleep(CHECK_INTERVAL).await;

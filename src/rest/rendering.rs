@@ -73,7 +73,7 @@ impl Rendering {
         if caller.user.is_empty() {
             return None;
         }
-        self.readers.of(&[place, b" ", caller.tenant().as_bytes()].concat().into()).acquire_owned().await.ok()
+        self.readers.of(&[place, b" ", caller.tenant().as_bytes()].concat()).acquire_owned().await.ok()
     }
 
     async fn run_in_turn<T>(&self, owner: impl FnOnce() -> Bytes, bytes: usize, work: impl FnOnce() -> T) -> T {
@@ -105,7 +105,7 @@ mod tests {
     #[tokio::test]
     async fn large_work_waits_for_the_turns_of_its_own_user() {
         let rendering = Rendering { turns: KeyedSemaphore::new(1), ..Rendering::default() };
-        let turns = rendering.turns.of(&"tenant busy".into());
+        let turns = rendering.turns.of(b"tenant busy");
         let _turn = turns.acquire().await.unwrap();
         let runs = |user: &str, bytes| {
             let caller = Identity { user: user.to_owned(), ..Identity::default() };

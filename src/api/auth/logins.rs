@@ -100,11 +100,11 @@ impl Logins {
     /// Begins a login of `user`. Waits until its address has a free place. If its address has failed, a probable guess
     /// also waits for the earlier guesses of that address. Other logins wait until their user has a free place.
     pub(crate) async fn begin(&self, LoginFrom(address): LoginFrom, user: &str) -> Login {
-        let key = network(address).to_string().into();
+        let key = network(address).to_string().into_bytes();
         let place = self.0.places.of(&key).acquire_owned().await.expect("the semaphore is never closed");
         let mut login = self.count(address, user, place);
         let turns = match login.priority {
-            LoginPriority::High => self.0.user_places.of(&login.user.to_string().into()),
+            LoginPriority::High => self.0.user_places.of(login.user.to_string().as_bytes()),
             LoginPriority::Low if self.0.state.lock().failed.count(login.address) > 0 => self.0.turns.of(&key),
             LoginPriority::Low => return login,
         };

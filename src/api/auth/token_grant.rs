@@ -46,16 +46,20 @@ impl TokenGrant {
         let places =
             token.places.clone().unwrap_or_else(|| vec![Place { ns: own(), kinds: None, prefix: None, verbs: None }]);
         let mut parts = Vec::new();
-        let mut home = None;
+        let (mut home, mut tenant) = (None, None);
         for place in &places {
             let namespace = Namespace::parse(&place.ns).map_err(|_| Refusal::Claims)?;
             if is_bounded && !issuer.namespaces.contains(&place.ns) {
                 continue;
             }
+            let earlier_parts = parts.len();
             add(&mut parts, &token.scopes, place, &namespace);
             // In the namespace `-`, only prefixes separate tenants.
             let prefix = place.prefix.as_deref().filter(|_| namespace.is_verbatim());
-            home.get_or_insert((namespace, prefix.unwrap_or_default()));
+            if tenant.is_none() && parts.len() > earlier_parts {
+                tenant = Some([namespace.as_str(), prefix.unwrap_or_default()].join("#"));
+            }
+            home.get_or_insert(namespace);
         }
         // An issuer that is limited to some namespaces cannot grant access to others. A token with places is limited to
         // those.
@@ -64,14 +68,13 @@ impl TokenGrant {
         let subject = format!("{}#{}", token.issuer, token.subject);
         let left = token.expires_at.duration_since(SystemTime::now()).unwrap_or_default();
         let expires_at = token.expires_at.duration_since(UNIX_EPOCH).unwrap_or_default();
-        let (home, prefix) = home.unwrap_or_default();
         let grant = grant
             .ok_or(Refusal::Claims)?
-            .of_tenant(&token.issuer, &[home.as_str(), prefix].join("#"))
+            .of_tenant(&token.issuer, if is_everything { "*" } else { tenant.as_deref().unwrap_or_default() })
             .until(u64::try_from(expires_at.as_millis()).unwrap_or(u64::MAX), token.withdrawal.flag());
         Ok(Self {
             identity: Identity::of_subject(subject, Arc::new(grant)),
-            home,
+            home: home.unwrap_or_default(),
             scopes: token.scopes,
             expires_at: Instant::now() + left,
         })

@@ -164,6 +164,7 @@ fn the_subjects_of_one_issuer_and_namespace_are_one_tenant() {
     assert_eq!(shop, tenant("a", "two", r#"[{"ns": "shop", "prefix": "x"}, {"ns": "other"}]"#));
     assert_ne!(shop, tenant("b", "one", r#"[{"ns": "shop"}]"#));
     assert_ne!(shop, tenant("a", "one", r#"[{"ns": "other"}]"#));
+    assert_eq!(shop, tenant("a", "one", r#"[{"ns": "other", "verbs": []}, {"ns": "shop"}]"#));
     let verbatim = [r#"[{"ns": "-", "prefix": "x"}]"#, r#"[{"ns": "-", "prefix": "y"}]"#];
     assert_ne!(tenant("a", "one", verbatim[0]), tenant("a", "one", verbatim[1]));
 }

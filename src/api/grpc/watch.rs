@@ -302,7 +302,7 @@ impl Session {
         memory.grow(bytes_of(range)).ok()?;
         let auth = self.context.handle().auth();
         let permit = if auth.is_enabled() && auth.permit_root(&self.identity).is_err() {
-            Some(self.user_watchers.of(&self.identity.tenant().to_owned().into()).try_acquire_owned().ok()?)
+            Some(self.user_watchers.of(self.identity.tenant().as_bytes()).try_acquire_owned().ok()?)
         } else {
             None
         };

@@ -1,7 +1,7 @@
 //! Idempotent requests: a request that arrives several times has one effect.
 //!
 //! The client names the request. The replicated state stores the first answer under that name, and every repetition gets that answer, at
-//! any member. Answers are attached to leases, one for each hour, so that there are few; the log decides their end, as for every lease.
+//! any member. The answers of one hour share a few leases. The log decides their end, as for every lease.
 
 use bytes::Bytes;
 use model::{Identity, LeaseId, Revision};
@@ -15,6 +15,13 @@ use crate::handle::Handle;
 const KEPT_HOURS: u64 = 24;
 
 const HOUR_MS: u64 = 3_600_000;
+
+/// [Weight](state::DataSize::weight) of the answers on a lease from which further answers get another lease. One log entry deletes all
+/// answers of a lease, and other writes wait for it.
+const LEASE_WEIGHT_MAX: i64 = if cfg!(test) { 2 } else { 25_000 };
+
+/// Number of low bits that contain the hour in the number of a lease. The other bits count the leases of this hour.
+const HOUR_BITS: u32 = 20;
 
 /// Name of a request that may arrive several times.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -42,13 +49,11 @@ impl RequestKey {
     }
 
     /// Returns a command that executes `command` at most once for `identity`. Without a `command`, it only returns an earlier answer.
-    /// `now_ms` is the time of this member's clock, and only chooses the lease of the answer.
-    pub(crate) fn once(&self, identity: &Identity, now_ms: u64, command: Option<Command>) -> Command {
-        let hour = u32::try_from(now_ms / HOUR_MS).unwrap_or(u32::MAX);
+    pub(crate) fn once(&self, identity: &Identity, lease: LeaseId, command: Option<Command>) -> Command {
         Command::Idempotent(Idempotent {
             record: self.record(identity),
             fingerprint: self.fingerprint,
-            lease: LeaseId::of_the_cluster(hour),
+            lease,
             ttl: i64::try_from((KEPT_HOURS + 1) * HOUR_MS / 1000).expect("about a day"),
             command: command.map(Box::new),
         })
@@ -66,7 +71,21 @@ fn hash(name: &str) -> String {
     Sha256::digest(name).iter().take(16).map(|byte| format!("{byte:02x}")).collect()
 }
 
+/// Returns the leases for the answers of the hour that contains `now_ms`.
+fn leases_of_hour(now_ms: u64) -> impl Iterator<Item = LeaseId> {
+    let hour = u32::try_from(now_ms / HOUR_MS % (1 << HOUR_BITS)).expect("few bits");
+    (0..=u32::MAX >> HOUR_BITS).map(move |number| LeaseId::of_the_cluster(number << HOUR_BITS | hour))
+}
+
 impl Handle {
+    /// Returns the first lease of this hour with space for an answer, or the first one if all are full.
+    pub(crate) fn lease_for_answer(&self) -> LeaseId {
+        let (now_ms, reader) = (self.wall_clock_ms(), &self.context().reader);
+        let with_space =
+            leases_of_hour(now_ms).filter(|lease| reader.size_on_lease(*lease).weight() < LEASE_WEIGHT_MAX);
+        with_space.chain(leases_of_hour(now_ms)).next().expect("each hour has leases")
+    }
+
     /// Returns the earlier outcome of this handle's request, if there is one, and its revision.
     ///
     /// # Errors
@@ -74,7 +93,7 @@ impl Handle {
     /// [`Error::KeyReused`]; see [`Error`].
     pub async fn answered_before(&self, identity: Identity) -> Result<Option<(Revision, Outcome)>, Error> {
         let Some(request) = self.request() else { return Ok(None) };
-        let question = request.once(&identity, self.wall_clock_ms(), None);
+        let question = request.once(&identity, self.lease_for_answer(), None);
         match self.propose(identity, model::Command::Recipe(question.encode())).await? {
             (_, state::Outcome::Recipe(Outcome::Idempotent(outcome))) => match *outcome {
                 IdempotentOutcome::Never => Ok(None),
@@ -111,10 +130,25 @@ mod tests {
 
     fn once(user: &str, name: &str, now_ms: u64) -> Idempotent {
         let identity = Identity::of_user(user.to_owned(), 1);
-        match RequestKey::new("/ns/_requests/".into(), name.to_owned(), [7; 16]).once(&identity, now_ms, None) {
+        let lease = leases_of_hour(now_ms).next().unwrap();
+        match RequestKey::new("/ns/_requests/".into(), name.to_owned(), [7; 16]).once(&identity, lease, None) {
             Command::Idempotent(once) => once,
             other => panic!("{other:?}"),
         }
+    }
+
+    #[tokio::test]
+    async fn the_answers_of_an_hour_do_not_all_end_together() {
+        let directory = tempfile::tempdir().unwrap();
+        let node = crate::testing::start(directory.path().join("a")).await;
+        for name in 0..3 * LEASE_WEIGHT_MAX {
+            let handle = node.handle().for_request(RequestKey::new("/ns/_requests/".into(), name.to_string(), [7; 16]));
+            handle.sessions().open(Identity::default(), None, 60, "/ns/_sessions/".into(), Bytes::new()).await.unwrap();
+        }
+        let leases = node.handle().leases().list().into_iter().filter(|lease| lease.is_of_the_cluster());
+        let answers: Vec<_> = leases.map(|lease| node.handle().context().reader.size_on_lease(lease).keys).collect();
+        assert_eq!((answers.iter().max(), answers.iter().sum()), (Some(&LEASE_WEIGHT_MAX), 3 * LEASE_WEIGHT_MAX));
+        node.stop().await.unwrap();
     }
 
     #[tokio::test]

@@ -87,7 +87,7 @@ pub(crate) async fn keep_alive(
         return Err(Problem::invalid(format!("ids may have at most {SESSIONS_MAX} entries")));
     }
     let ids: Vec<SessionId> = request.ids.iter().map(|id| SessionId::parse(id)).collect::<Result<_, _>>()?;
-    let places = rest.batch_renewals.of(&caller.tenant().to_owned().into());
+    let places = rest.batch_renewals.of(caller.tenant().as_bytes());
     let _places = places.acquire_many(u32::try_from(ids.len()).expect("a batch is small")).await;
     let results = try_join_all(ids.into_iter().map(|id| keep_one_alive(&rest, &caller, &namespace, id))).await?;
     Ok(reply(StatusCode::OK, rest.handle.revision(), [], &KeepaliveResults { results }))

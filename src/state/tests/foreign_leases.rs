@@ -75,7 +75,8 @@ fn a_stored_answer_names_only_a_session_of_its_client_and_its_namespace() {
     {
         let record = format!("/a/_requests/client/{lease}");
         once(&mut rig, owner, &record, open(namespace, lease));
-        assert_eq!(once(&mut rig, &client, &record, open("a", 9)) != IdempotentOutcome::Reused, is_used, "{lease}");
+        // The stored answer stays valid, although its id can belong to another client by now.
+        assert!(matches!(once(&mut rig, &client, &record, open("a", 9)), IdempotentOutcome::Before { .. }), "{lease}");
         let claim = lock("/a/locks/x/", Session::New(session("a", 9)), Enqueue::Enqueue { waiting_max: None });
         once(&mut rig, &client, &record, recipes::Command::Claim(claim));
         assert_eq!(rig.reader().is_attached(LeaseId::new(lease), format!("/a/locks/x/{lease}").as_bytes()), is_used);
