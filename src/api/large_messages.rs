@@ -175,11 +175,11 @@ impl LargeMessages {
         make: impl FnOnce() -> VecDeque<M> + Send + 'static,
     ) -> Result<usize, Status> {
         let (shared, pace) = (Arc::clone(&self.0), Arc::clone(&self.0.pace.lock()));
-        let encoding = AbortOnDropHandle::new(tokio::spawn(async move {
+        let encoding = AbortOnDropHandle::new(tokio::spawn(Arc::clone(&pace).task_for_stream(async move {
             let (paced, turn) = shared.turns(&pace).await;
             let (count, encoded) = paced.run(async { shared.encode(make(), &pace).await }).await?;
             Ok::<_, Status>((count, turn.admit(encoded).await))
-        }));
+        })));
         let (count, encoded) = encoding.await.map_err(|_| Status::internal("a message was not encoded"))??;
         *self.0.encoded.lock() = encoded;
         self.0.is_ready.store(true, Ordering::Relaxed);

@@ -27,6 +27,7 @@ mod traffic;
 mod user_pace;
 mod user_rates;
 mod wake_queue;
+mod wake_scheduler;
 
 mod calls;
 mod grpc;

@@ -18,9 +18,11 @@ use futures::StreamExt;
 use node::{WeakMap, beside_other_tasks, in_own_task};
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::task::yield_now;
 use tokio::time::{Instant, sleep};
 
-use crate::wake_queue::WakeQueue;
+use crate::wake_queue::{Queueable, WakeQueue};
+use crate::wake_scheduler::WakeScheduler;
 
 /// Duration of the work between two pauses.
 const SLICE: Duration = Duration::from_millis(20);
@@ -42,7 +44,10 @@ const STREAM_START: Duration = Duration::from_secs(1);
 
 /// The pace of each user that has streams or paced requests, over all APIs. Cheap to clone; all clones share the paces.
 #[derive(Clone, Debug, Default)]
-pub struct Paces(Arc<WeakMap<String, Pace>>);
+pub struct Paces {
+    known: Arc<WeakMap<String, Pace>>,
+    scheduler: Arc<WakeScheduler>,
+}
 
 /// The recent work for one user.
 #[derive(Debug)]
@@ -81,10 +86,11 @@ impl Paces {
     /// The pace of a user.
     #[must_use]
     pub fn of(&self, user: &str) -> Arc<Pace> {
-        self.0.get_or_create(user, || {
+        self.known.get_or_create(user, || {
             let work = Mutex::new((Duration::ZERO, Instant::now()));
             let (pause, large, conversion) = (Semaphore::new(1), Semaphore::new(1), Arc::new(Semaphore::new(1)));
-            Arc::new(Pace { work, pause, large, conversion, woken: Arc::default(), has_name: !user.is_empty() })
+            let woken = Arc::new(WakeQueue::new(Arc::clone(&self.scheduler)));
+            Arc::new(Pace { work, pause, large, conversion, woken, has_name: !user.is_empty() })
         })
     }
 
@@ -108,6 +114,18 @@ impl Pace {
         if self.has_name {
             self.woken.join();
         }
+    }
+
+    /// The future of a separate task that works for a woken stream. Its wakes wait in the same queue as those of the stream.
+    pub(crate) fn task_for_stream<F: Future>(&self, work: F) -> impl Future<Output = F::Output> + use<F> {
+        let queue = self.has_name.then(|| Arc::clone(&self.woken));
+        Queueable::new(async move {
+            if let Some(queue) = queue {
+                queue.join_for_stream();
+                yield_now().await;
+            }
+            work.await
+        })
     }
 
     /// Runs a request that waits, or that may take long. Such requests of a user work one at a time, because each can move its work to another thread.

@@ -2,17 +2,26 @@
 //!
 //! One write can wake tens of thousands of streams and waiting requests. The runtime runs tasks in order, so the tasks of other users would
 //! wait behind all of them. Instead, the runtime gets a few tasks of each user at a time, and the others wait in the queue of their user.
+//!
+//! A task that has waited for long also needs the admission of the [scheduler](WakeScheduler) of all users.
 
 use std::collections::VecDeque;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll, Wake, Waker};
+use std::task::{Context, Poll, Wake, Waker, ready};
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use pin_project_lite::pin_project;
+use tokio::time::Instant;
+
+use crate::wake_scheduler::{NextRound, Rank, WakeScheduler};
 
 /// Maximum number of woken tasks of one user that the runtime has at a time.
 const TURNS_MAX: usize = 16;
+
+/// Age from which a request needs the scheduler. Younger requests are few, so one write cannot wake many of them.
+const SCHEDULED_AGE: Duration = Duration::from_millis(250);
 
 tokio::task_local! {
     /// The task that runs.
@@ -21,7 +30,11 @@ tokio::task_local! {
 
 /// The woken tasks of one user.
 #[derive(Debug, Default)]
-pub(crate) struct WakeQueue(Mutex<Line>);
+pub(crate) struct WakeQueue {
+    line: Mutex<Line>,
+    scheduler: Arc<WakeScheduler>,
+    next_round: NextRound,
+}
 
 #[derive(Debug, Default)]
 struct Line {
@@ -41,6 +54,8 @@ struct Task {
 #[derive(Debug, Default)]
 struct Place {
     queue: Option<Arc<WakeQueue>>,
+    /// The time from which the task needs the scheduler of its queue.
+    scheduled_from: Option<Instant>,
     /// Whether the task waits in a queue, or has a turn.
     is_queued: bool,
     turn: Option<Turn>,
@@ -60,24 +75,45 @@ pin_project! {
         #[pin]
         future: F,
         membership: Option<Membership>,
+        rank: Option<Rank>,
     }
 }
 
 impl WakeQueue {
+    pub(crate) fn new(scheduler: Arc<WakeScheduler>) -> Self {
+        Self { scheduler, ..Self::default() }
+    }
+
     /// Sends the later wakes of the running task through this queue, if the task is [`Queueable`].
     pub(crate) fn join(self: &Arc<Self>) {
-        _ = CURRENT.try_with(|task| task.place.lock().queue = Some(Arc::clone(self)));
+        self.join_for(SCHEDULED_AGE);
+    }
+
+    /// As [`Self::join`], for a task that a woken stream has started. It needs the scheduler at once.
+    pub(crate) fn join_for_stream(self: &Arc<Self>) {
+        self.join_for(Duration::ZERO);
+    }
+
+    fn join_for(self: &Arc<Self>, unscheduled: Duration) {
+        _ = CURRENT.try_with(|task| {
+            let mut place = task.place.lock();
+            place.queue = Some(Arc::clone(self));
+            place.scheduled_from.get_or_insert_with(|| Instant::now() + unscheduled);
+        });
     }
 
     /// Lets the running task leave its queue.
     pub(crate) fn leave() {
-        _ = CURRENT.try_with(|task| task.place.lock().queue = None);
+        _ = CURRENT.try_with(|task| {
+            let mut place = task.place.lock();
+            (place.queue, place.scheduled_from) = (None, None);
+        });
     }
 
     /// Gives a free turn to the first task that has not ended.
     fn give_turn(self: &Arc<Self>) {
         loop {
-            let mut line = self.0.lock();
+            let mut line = self.line.lock();
             if line.turns == TURNS_MAX {
                 return;
             }
@@ -103,7 +139,7 @@ impl Wake for Task {
         let was_queued = std::mem::replace(&mut place.is_queued, true);
         drop(place);
         if !was_queued {
-            queue.0.lock().waiting.push_back(self);
+            queue.line.lock().waiting.push_back(self);
             queue.give_turn();
         }
     }
@@ -111,7 +147,7 @@ impl Wake for Task {
 
 impl Drop for Turn {
     fn drop(&mut self) {
-        self.0.0.lock().turns -= 1;
+        self.0.line.lock().turns -= 1;
         self.0.give_turn();
     }
 }
@@ -126,7 +162,7 @@ impl Drop for Membership {
 
 impl<F> Queueable<F> {
     pub(crate) const fn new(future: F) -> Self {
-        Self { future, membership: None }
+        Self { future, membership: None, rank: None }
     }
 }
 
@@ -140,9 +176,13 @@ impl<F: Future> Future for Queueable<F> {
         let mut place = task.place.lock();
         let turn = place.turn.take();
         place.is_queued &= turn.is_none();
+        let is_scheduled = place.scheduled_from.is_some_and(|from| from <= Instant::now());
+        let scheduled = place.queue.as_ref().filter(|_| is_scheduled).cloned();
         drop(place);
         let waker = Waker::from(Arc::clone(task));
-        CURRENT.sync_scope(Arc::clone(task), || this.future.poll(&mut Context::from_waker(&waker)))
+        let poll = || CURRENT.sync_scope(Arc::clone(task), || this.future.poll(&mut Context::from_waker(&waker)));
+        let Some(queue) = scheduled else { return poll() };
+        ready!(queue.scheduler.poll(&queue.next_round, this.rank, &task.waker, poll))
     }
 }
 
@@ -154,6 +194,7 @@ mod tests {
     use tokio::task::JoinHandle;
 
     use super::*;
+    use crate::wake_scheduler::SLICE;
 
     const TASKS: usize = 1000;
 
@@ -194,6 +235,22 @@ mod tests {
         assert_eq!(ran.load(Ordering::Relaxed), TASKS);
     }
 
+    #[tokio::test(start_paused = true)]
+    async fn only_old_tasks_wait_for_the_work_of_other_users() {
+        for (age, has_run) in [(Duration::ZERO, true), (SCHEDULED_AGE, false)] {
+            let (scheduler, change) = (Arc::new(WakeScheduler::default()), watch::Sender::new(()));
+            let (queue, ran) = (Arc::new(WakeQueue::new(Arc::clone(&scheduler))), Arc::default());
+            let tasks = waiting(&queue, &change, &ran).await;
+            tokio::time::advance(age).await;
+            scheduler.count(&NextRound::default(), Instant::now(), SLICE);
+            change.send_replace(());
+            let before = Arc::clone(&ran);
+            assert_eq!(tokio::spawn(async move { before.load(Ordering::Relaxed) > 0 }).await.unwrap(), has_run);
+            futures::future::try_join_all(tasks).await.unwrap();
+            assert_eq!(ran.load(Ordering::Relaxed), TASKS);
+        }
+    }
+
     #[tokio::test]
     async fn tasks_that_end_with_a_turn_or_in_the_queue_keep_no_turn() {
         let (queue, change, ran) = (Arc::default(), watch::Sender::new(()), Arc::default());
@@ -201,6 +258,6 @@ mod tests {
         change.send_replace(());
         tasks.iter().step_by(2).for_each(JoinHandle::abort);
         futures::future::join_all(tasks).await;
-        assert_eq!((ran.load(Ordering::Relaxed), queue.0.lock().turns), (TASKS / 2, 0));
+        assert_eq!((ran.load(Ordering::Relaxed), queue.line.lock().turns), (TASKS / 2, 0));
     }
 }
