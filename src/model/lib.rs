@@ -48,7 +48,7 @@ pub use rejection::Rejection;
 pub use request::{
     Compare, CompareResult, DeleteRequest, Op, Operand, PutRequest, RangeRequest, SortOrder, SortTarget, TxnRequest,
 };
-pub use request_checks::{KEY_BYTES_MAX, Limits};
+pub use request_checks::{KEY_BYTES_MAX, Limits, stored_key_bytes};
 pub use response::{DeleteResponse, OpResponse, PutResponse, RangeResponse, TxnResponse};
 pub use rights::{Right, RightSet, Rights};
 #[cfg(seeded_bugs)]

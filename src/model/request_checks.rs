@@ -26,12 +26,17 @@ impl Default for Limits {
     }
 }
 
+/// The length of a key in bytes, with each zero byte counted twice. The history escapes these bytes.
+#[must_use]
+pub fn stored_key_bytes(key: &[u8]) -> usize {
+    key.len() + key.iter().filter(|byte| **byte == 0).count()
+}
+
 fn check_key(key: &Bytes) -> Result<(), Rejection> {
     if key.is_empty() {
         return Err(Rejection::EmptyKey);
     }
-    let stored = key.len() + key.iter().filter(|byte| **byte == 0).count();
-    if stored > KEY_BYTES_MAX { Err(Rejection::RequestTooLarge) } else { Ok(()) }
+    if stored_key_bytes(key) > KEY_BYTES_MAX { Err(Rejection::RequestTooLarge) } else { Ok(()) }
 }
 
 /// Checks that a range has a start. A bound may be longer than any key.

@@ -394,7 +394,7 @@ const BOUNDS: &[(&str, &str, &[&str])] = &[
         "src/node/request_size.rs",
         &["STEPS_PER_OPERATION: usize = 10;", "RANGE_STEPS: usize = 8;"],
     ),
-    ("a new key, if its user is not root | 4,096", "src/state/apply/commands.rs", &["KEY_BYTES_MAX: usize = 4096;"]),
+    ("a new key, if its user is not root | 1,900", "src/state/apply/commands.rs", &["KEY_BYTES_MAX: usize = 1900;"]),
     ("logins that wait", "src/node/auth/passwords.rs", &["WAITING_MAX: usize = 500;"]),
     ("claims that wait for a lock | 100,000", "src/rest/claims/request.rs", &["WAITING_MAX: u32 = 100_000;"]),
     ("selectors of a rollout | 16 KiB", "recipes/config/rollout.rs", &["SELECTORS_BYTES_MAX: usize = 16 * 1024;"]),

@@ -31,8 +31,11 @@ use crate::{DataSize, Fault, Machine, ReadError, Tenant};
 /// Maximum TTL of a lease in seconds (etcd's figure). The edge checks it too; this check covers every entry.
 const LEASE_TTL_MAX: i64 = 9_000_000_000;
 
-/// Maximum length in bytes of a key that a user other than root creates. Long keys slow down the reads of their neighbours.
-const USER_KEY_BYTES_MAX: usize = 4096;
+/// Maximum [length](model::stored_key_bytes) in bytes of a key that a user other than root creates. The longest names of recipes fit.
+///
+/// Three such keys fit into a partition of a table's index. With longer keys, the top level of that index gets as large as the data. All reads
+/// wait while fjall loads it after a merge.
+const USER_KEY_BYTES_MAX: usize = 1900;
 
 /// Number of operations up to which a transaction is short. Each can read a value of more than a megabyte.
 const SHORT_OPERATIONS_MAX: usize = 16;
@@ -219,7 +222,8 @@ impl Machine {
         let outcome = command(&mut batch, &mut self.queues)?;
         expiry::end_without_key(&mut batch, &mut self.queues, identity, rights)?;
         let written = batch.finish();
-        let is_too_long = |event: &Event| event.is_create() && event.kv.key.len() > USER_KEY_BYTES_MAX;
+        let is_too_long =
+            |event: &Event| event.is_create() && model::stored_key_bytes(&event.kv.key) > USER_KEY_BYTES_MAX;
         if !rights.is_all() {
             if written.events.iter().any(is_too_long) {
                 return Err(Rejection::RequestTooLarge.into());

@@ -23,6 +23,7 @@ use fjall::compaction::Leveled;
 use fjall::compaction::filter::Factory;
 use fjall::config::{
     BlockSizePolicy, CompressionPolicy, FilterPolicy, HashRatioPolicy, PartitioningPolicy, PinningPolicy,
+    RestartIntervalPolicy,
 };
 use fjall::{
     AbstractTree, CompressionType, Database, Keyspace, KeyspaceCreateOptions, PersistMode, Readable, Snapshot,
@@ -129,22 +130,32 @@ fn open_partitions(database: &Database) -> Result<Partitions, Fault> {
     Ok([open(current, current_options())?, open(history, history_options())?, open(log, log_options())?])
 }
 
-/// Options for the newest versions. For point reads, they have small blocks with a hash of their keys, and filters.
-fn current_options() -> KeyspaceCreateOptions {
+/// Options for the tables that are merged. They keep the indexes small compared with the data, also with long keys.
+///
+/// All reads wait while fjall finishes a merge (`lsm-tree`: `compaction/worker.rs`). It then writes the index of the last table, and loads the top
+/// level of each new index. Only the size of the written data limits a table. So the data are not compressed, and only pairs of keys share a prefix.
+fn merged_options() -> KeyspaceCreateOptions {
     KeyspaceCreateOptions::default()
-        .data_block_size_policy(BlockSizePolicy::all(large_values::BLOCK_BYTES))
+        .data_block_compression_policy(CompressionPolicy::all(CompressionType::None))
+        .data_block_restart_interval_policy(RestartIntervalPolicy::new([16, 2]))
+        .index_block_partitioning_policy(partitioned_index())
+}
+
+/// Options for the newest versions. For point reads, they have filters, and blocks with a hash of their keys. The first two levels have small
+/// blocks. Merges into the other levels are larger, so these levels need smaller indexes.
+fn current_options() -> KeyspaceCreateOptions {
+    merged_options()
+        .data_block_size_policy(BlockSizePolicy::new([4 * 1024, 4 * 1024, large_values::BLOCK_BYTES_MAX]))
         .data_block_hash_ratio_policy(HashRatioPolicy::all(0.75))
         .filter_block_pinning_policy(PinningPolicy::all(true))
-        .index_block_partitioning_policy(partitioned_index())
         .compaction_strategy(merge_every(6))
 }
 
 /// Options for the history. It is read seldom and never by key, so it needs no filters and is merged late.
 fn history_options() -> KeyspaceCreateOptions {
-    KeyspaceCreateOptions::default()
+    merged_options()
         .data_block_size_policy(BlockSizePolicy::all(16 * 1024))
         .filter_policy(FilterPolicy::disabled())
-        .index_block_partitioning_policy(partitioned_index())
         .compaction_strategy(merge_every(16))
 }
 
@@ -455,6 +466,18 @@ mod tests {
         storage.compact_first().unwrap();
         drop(storage);
         assert_eq!(std::fs::read_dir(tables).unwrap().count(), 1);
+    }
+
+    #[test]
+    fn a_merge_of_long_keys_writes_few_blocks_that_are_larger_than_their_index() {
+        let folder = tempfile::tempdir().unwrap();
+        let storage = FjallStorage::create(Directory::new(folder.path().join("store"), true, None)).unwrap();
+        let key = |number: u64| Bytes::from([&[0x20][..], &number.to_be_bytes(), &[b'k'; 1900]].concat());
+        storage.ingest(&mut (0..900).map(|number| (key(number), Some(Bytes::new())))).unwrap();
+        storage.compact_first().unwrap();
+        let tables = storage.partitions[0].tree.current_version();
+        assert_eq!(tables.iter_tables().map(|table| table.metadata.data_block_count).sum::<u64>(), 100);
+        assert!(storage.partitions[0].disk_space() > 900 * 1900);
     }
 
     #[test]

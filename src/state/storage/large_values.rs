@@ -25,8 +25,8 @@ const TAG: u8 = 0x21;
 /// Size in bytes from which a value is large. Reading a smaller neighbour takes some microseconds.
 const LARGE_BYTES: usize = if cfg!(test) { 6 } else { 16 * 1024 };
 
-/// Size of the blocks of the first partition in bytes.
-pub(super) const BLOCK_BYTES: u32 = 4 * 1024;
+/// Size of the largest blocks of the first partition in bytes.
+pub(super) const BLOCK_BYTES_MAX: u32 = 16 * 1024;
 
 /// Key of the padding.
 pub(super) const PADDING_KEY: &[u8] = &[TAG];
@@ -73,7 +73,7 @@ pub(super) fn separate<E>(
         write((key, value))?;
     }
     if !area.is_empty() {
-        write((Bytes::from_static(PADDING_KEY), Some(vec![0; BLOCK_BYTES as usize].into())))?;
+        write((Bytes::from_static(PADDING_KEY), Some(vec![0; BLOCK_BYTES_MAX as usize].into())))?;
     }
     area.into_iter().chain(group).try_for_each(write)
 }

@@ -478,12 +478,12 @@ fn another_tenant_neither_adds_nor_removes_the_record_of_a_session() {
 fn a_lease_of_a_user_has_few_long_keys() {
     let (mut rig, user) = (secured(), subject("u", &[Right::Read, Right::Write], "/pay/"));
     ok(&mut rig, &user, grant(1));
-    // Each counts as 30 KiB.
-    let attach = |number: usize| put_leased(&format!("/pay/{number:04091}"), 1);
-    for number in 0..16 {
+    // Each counts as 13 KiB.
+    let attach = |number: usize| put_leased(&format!("/pay/{number:01895}"), 1);
+    for number in 0..38 {
         ok(&mut rig, &user, attach(number));
     }
-    assert_eq!(rig.reply_to(user.clone(), attach(16)).result, Err(Rejection::RequestTooLarge));
+    assert_eq!(rig.reply_to(user.clone(), attach(38)).result, Err(Rejection::RequestTooLarge));
     ok(&mut rig, &user, revoke(1));
 }
 
@@ -523,8 +523,10 @@ fn a_write_of_a_user_counts_few_ranges() {
 #[test]
 fn only_root_creates_very_long_keys() {
     let mut rig = secured();
-    let (user, long) = (subject("u", &[Right::Write], "/pay/"), format!("/pay/{}", "k".repeat(4092)));
-    ok(&mut rig, &user, put(&long[..4096], ""));
+    let (user, long) = (subject("u", &[Right::Write], "/pay/"), format!("/pay/{}", "k".repeat(1896)));
+    ok(&mut rig, &user, put(&long[..1900], ""));
+    let with_zero = format!("{}\0", &long[..1899]);
+    assert_eq!(rig.reply_to(user.clone(), put(&with_zero, "")).result, Err(Rejection::RequestTooLarge));
     assert_eq!(rig.reply_to(user.clone(), put(&long, "")).result, Err(Rejection::RequestTooLarge));
     ok(&mut rig, &Identity::cluster(), put(&long, ""));
     ok(&mut rig, &user, put(&long, "again"));
