@@ -140,7 +140,7 @@ impl Identity {
     }
 
     /// The name under which it shares turns and limits with other clients. A user is its own tenant. All subjects of
-    /// one issuer and namespace are one tenant, because a client can get tokens for many subjects.
+    /// one issuer with rights in the same namespaces are one tenant, because a client can get tokens for many subjects.
     #[must_use]
     pub fn tenant(&self) -> &str {
         self.grant.as_ref().and_then(|grant| grant.tenant.as_deref()).unwrap_or(&self.user)

@@ -89,10 +89,10 @@ impl Grant {
         Self { end: Some(TokenEnd { expires_at_ms, is_withdrawn }), ..self }
     }
 
-    /// The same rights, for a token of this issuer whose first namespace with rights is `home`. In the namespace `-`, `home` includes the prefix.
+    /// The same rights, for a token of this issuer. `namespaces` names all namespaces in which the token has rights, and its prefixes in `-`.
     #[must_use]
-    pub fn of_tenant(self, issuer: &str, home: &str) -> Self {
-        Self { tenant: Some(format!("\0{issuer}#{home}")), ..self }
+    pub fn of_tenant(self, issuer: &str, namespaces: &str) -> Self {
+        Self { tenant: Some(format!("\0{issuer}#{namespaces}")), ..self }
     }
 
     /// Expiry of the token in milliseconds since 1970; zero after it was withdrawn. `None` in log entries.

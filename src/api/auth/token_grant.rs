@@ -9,6 +9,7 @@
 //! A token is compiled once to rights on key ranges, which travel with each of its commands. The store checks them, so
 //! gRPC, JSON and REST all allow the same.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -46,7 +47,7 @@ impl TokenGrant {
         let places =
             token.places.clone().unwrap_or_else(|| vec![Place { ns: own(), kinds: None, prefix: None, verbs: None }]);
         let mut parts = Vec::new();
-        let (mut home, mut tenant) = (None, None);
+        let (mut home, mut reached) = (None, BTreeSet::new());
         for place in &places {
             let namespace = Namespace::parse(&place.ns).map_err(|_| Refusal::Claims)?;
             if is_bounded && !issuer.namespaces.contains(&place.ns) {
@@ -56,8 +57,8 @@ impl TokenGrant {
             add(&mut parts, &token.scopes, place, &namespace);
             // In the namespace `-`, only prefixes separate tenants.
             let prefix = place.prefix.as_deref().filter(|_| namespace.is_verbatim());
-            if tenant.is_none() && parts.len() > earlier_parts {
-                tenant = Some([namespace.as_str(), prefix.unwrap_or_default()].join("#"));
+            if parts.len() > earlier_parts {
+                reached.insert((place.ns.as_str(), prefix.unwrap_or_default()));
             }
             home.get_or_insert(namespace);
         }
@@ -70,7 +71,7 @@ impl TokenGrant {
         let expires_at = token.expires_at.duration_since(UNIX_EPOCH).unwrap_or_default();
         let grant = grant
             .ok_or(Refusal::Claims)?
-            .of_tenant(&token.issuer, if is_everything { "*" } else { tenant.as_deref().unwrap_or_default() })
+            .of_tenant(&token.issuer, &if is_everything { String::new() } else { format!("{reached:?}") })
             .until(u64::try_from(expires_at.as_millis()).unwrap_or(u64::MAX), token.withdrawal.flag());
         Ok(Self {
             identity: Identity::of_subject(subject, Arc::new(grant)),

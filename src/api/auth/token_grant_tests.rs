@@ -156,12 +156,15 @@ fn what_cannot_be_carried_is_refused() {
 
 #[test]
 fn the_subjects_of_one_issuer_and_namespace_are_one_tenant() {
-    let tenant = |issued_by: &str, subject: &str, coord| {
+    let tenant = |issued_by: &str, subject: &str, coord: &str| {
         let token = AccessToken { issuer: issued_by.into(), subject: subject.into(), ..token("kv:read", Some(coord)) };
         TokenGrant::of(token, &issuer(&[])).expect("a grant").identity.tenant().to_owned()
     };
     let shop = tenant("a", "one", r#"[{"ns": "shop"}]"#);
-    assert_eq!(shop, tenant("a", "two", r#"[{"ns": "shop", "prefix": "x"}, {"ns": "other"}]"#));
+    assert_eq!(shop, tenant("a", "two", r#"[{"ns": "shop", "prefix": "x"}, {"ns": "shop", "prefix": "y"}]"#));
+    let both = |first, second| tenant("a", "one", &format!(r#"[{{"ns": "{first}"}}, {{"ns": "{second}"}}]"#));
+    assert_ne!(both("shared", "shop"), both("shared", "other"));
+    assert_eq!(both("shared", "shop"), both("shop", "shared"));
     assert_ne!(shop, tenant("b", "one", r#"[{"ns": "shop"}]"#));
     assert_ne!(shop, tenant("a", "one", r#"[{"ns": "other"}]"#));
     assert_eq!(shop, tenant("a", "one", r#"[{"ns": "other", "verbs": []}, {"ns": "shop"}]"#));

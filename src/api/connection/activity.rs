@@ -185,6 +185,11 @@ impl Activity {
         may_be_closed.then(|| (is_known, is_busy, self.0.used_at.load(Ordering::Relaxed)))
     }
 
+    /// The priority of a connection that has no place in a share. Its authentication does not protect it.
+    pub(crate) fn anonymous_priority(&self) -> Option<Priority> {
+        self.0.task.get().map(|_| (false, self.is_busy(), self.0.used_at.load(Ordering::Relaxed)))
+    }
+
     /// Closes the connection.
     pub(crate) fn close(&self) {
         if let Some(task) = self.0.task.get() {

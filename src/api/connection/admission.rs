@@ -404,6 +404,20 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn many_small_tenants_end_no_stream_of_a_tenant_within_its_guaranteed_part() {
+        let admission = Admission::new(256, usize::MAX, None);
+        let (mut victims, mut flood) = (Vec::new(), Vec::new());
+        for host in 0..7 {
+            victims.push(stream(&admission, host, &[("victim", "victim")]).await);
+        }
+        for number in 0..300 {
+            flood.push(stream(&admission, 8, &[(&number.to_string(), "greedy")]).await);
+        }
+        assert_eq!(still_open(&victims).len(), 7);
+        assert_eq!(still_open(&flood), Vec::from_iter((0..217).chain(268..300)), "the newest eighth is served too");
+    }
+
+    #[tokio::test]
     async fn the_largest_user_of_the_largest_tenant_loses_an_idle_connection_or_its_newest() {
         let admission = Admission::new(16, usize::MAX, None);
         let (resting, rests) = open(&admission, "10.0.0.2").await;

@@ -2,8 +2,8 @@
 //! every client finds a place to authenticate. At this limit, the tenant with the most connections loses one, from its user
 //! with the most.
 //!
-//! A tenant is a user of the cluster, or a namespace of an issuer of access tokens. A client can get tokens for many
-//! subjects, but only root and the issuers create tenants.
+//! A client can get tokens for many subjects, and sometimes for many [tenants](model::Identity::tenant). So a small tenant
+//! loses no connection with a request in progress. Instead, the new connection stays among the anonymous ones.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Arc, LazyLock};
@@ -11,11 +11,14 @@ use std::time::Duration;
 
 use governor::{DefaultDirectRateLimiter, Quota, RateLimiter};
 
-use crate::connection::activity::Activity;
+use crate::connection::activity::{Activity, Priority};
 
 /// Number of connections that are compared to find one to close. Comparing all for each new connection would let a client
 /// that opens many occupy the processor.
 const LOOKED_AT_MAX: usize = 64;
+
+/// Number of equal parts of the limit. A tenant within one part keeps its connections with requests in progress.
+const GUARANTEED_PARTS: usize = 32;
 
 /// Shortest time between two warnings, so that a client that keeps opening connections does not fill the log.
 const WARNING_INTERVAL: Duration = Duration::from_secs(10);
@@ -45,7 +48,7 @@ pub(crate) struct Connections {
 /// The open connections by their owners. Connections that need no authentication are not listed.
 #[derive(Debug, Default)]
 pub(crate) struct Shares {
-    /// The connections that are not authenticated yet.
+    /// The connections that are not authenticated yet, or that got no place in a share.
     pub(crate) anonymous: BTreeMap<u64, Activity>,
     tenants: Ranking<Ranking<Connections>>,
     authenticated_max: usize,
@@ -70,13 +73,16 @@ impl Connections {
         let (before, after) = (self.by_number.range(..self.next_look), self.by_number.range(self.next_look..));
         let looked_at: Vec<(&u64, &Activity)> = after.chain(before).take(LOOKED_AT_MAX).collect();
         self.next_look = looked_at.last().map_or(0, |(number, _)| **number + 1);
-        least_of(looked_at.into_iter())
+        least_of(looked_at.into_iter(), Activity::priority)
     }
 }
 
 /// The number of the connection with the lowest priority; `None` if none of them may be closed.
-fn least_of<'a>(connections: impl Iterator<Item = (&'a u64, &'a Activity)>) -> Option<u64> {
-    let candidates = connections.filter_map(|(number, activity)| Some((activity.priority()?, *number)));
+fn least_of<'a>(
+    connections: impl Iterator<Item = (&'a u64, &'a Activity)>,
+    priority: fn(&Activity) -> Option<Priority>,
+) -> Option<u64> {
+    let candidates = connections.filter_map(|(number, activity)| Some((priority(activity)?, *number)));
     candidates.min().map(|(_, number)| number)
 }
 
@@ -93,19 +99,23 @@ impl Shares {
 
     /// Closes one of the oldest anonymous connections. Returns whether it closed one.
     pub(crate) fn close_anonymous(&mut self) -> bool {
-        let number = least_of(self.anonymous.iter().take(LOOKED_AT_MAX));
+        let number = least_of(self.anonymous.iter().take(LOOKED_AT_MAX), Activity::anonymous_priority);
         number.and_then(|number| self.anonymous.remove(&number)).inspect(Activity::close).is_some()
     }
 
     /// Assigns an anonymous connection to its owner. Does nothing if the connection was removed. At the limit, it closes
-    /// a connection, which can be this one.
+    /// a connection, which can be this one. If it may close none, this connection stays among the anonymous ones.
     pub(crate) fn assign(&mut self, number: u64, owner: &Owner) {
         let Some(activity) = self.anonymous.remove(&number) else { return };
         self.change(owner, |connections| connections.by_number.insert(number, activity));
-        if self.tenants.size > self.authenticated_max
-            && let Some(Owner { user, .. }) = self.close_one_for(owner)
-            && may_warn()
-        {
+        if self.tenants.size <= self.authenticated_max {
+            return;
+        }
+        let Some(Owner { user, .. }) = self.close_one_for(owner) else {
+            let activity = self.change(owner, |connections| connections.by_number.remove(&number));
+            return self.anonymous.extend(activity.map(|activity| (number, activity)));
+        };
+        if may_warn() {
             tracing::warn!(
                 user = user.trim_start_matches('\0'),
                 "connection limit reached: closed a connection of this user"
@@ -113,13 +123,15 @@ impl Shares {
         }
     }
 
-    /// Closes an idle connection of the largest share, or else its newest one. So the old streams of a user stay, also if
-    /// its clients connect again and again. Returns the owner of the closed connection.
+    /// Closes an idle connection of the largest share. A share above the guaranteed part otherwise loses its newest one. So the
+    /// old streams of a user stay, also if its clients connect again and again. Returns the owner of the closed connection.
     fn close_one_for(&mut self, newcomer: &Owner) -> Option<Owner> {
         let (tenant, users) = self.tenants.largest(&newcomer.tenant)?;
+        let is_large = users.size > self.authenticated_max / GUARANTEED_PARTS;
         let largest = Owner { tenant, user: users.largest(&newcomer.user)?.0 };
         self.change(&largest, |connections| {
-            let number = connections.least().or_else(|| connections.by_number.keys().next_back().copied())?;
+            let newest = connections.by_number.keys().next_back().copied().filter(|_| is_large);
+            let number = connections.least().or(newest)?;
             connections.by_number.remove(&number).map(|activity| activity.close())
         })?;
         Some(largest)
