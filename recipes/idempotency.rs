@@ -146,7 +146,7 @@ impl Idempotent {
                     return apply(&command, ledger).map(IdempotentOutcome::First);
                 }
             }
-            // Another client can have taken the id of an ended session. A stored outcome contains nothing of that client.
+            // Another client may now use the id of an ended session. The stored outcome reveals nothing about that client.
             return Ok(IdempotentOutcome::Before { revision, outcome });
         }
         let Some(command) = &self.command else { return Ok(IdempotentOutcome::Never) };

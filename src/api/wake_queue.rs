@@ -3,7 +3,7 @@
 //! One write can wake tens of thousands of streams and waiting requests. The runtime runs tasks in order, so the tasks of other users would
 //! wait behind all of them. Instead, the runtime gets a few tasks of each user at a time, and the others wait in the queue of their user.
 //!
-//! A task that has waited for long also needs the admission of the [scheduler](WakeScheduler) of all users.
+//! A task that is older than [`SCHEDULED_AGE`] also waits for the [scheduler](WakeScheduler), which all users share.
 
 use std::collections::VecDeque;
 use std::pin::Pin;

@@ -1,9 +1,9 @@
 //! A scheduler for the streams and waiting requests of all tenants.
 //!
 //! One write can wake the tasks of hundreds of tenants. Each tenant has a [pace](crate::Pace), but together they would still occupy the runtime
-//! for seconds. So these tasks run in slices. Between two slices, the runtime serves its sockets and its other tasks. The tenants get equal time.
+//! for seconds. So these tasks run in slices. Between two slices, the runtime serves its sockets and its other tasks. The tenants take turns.
 //!
-//! A task can move its work to another thread. Few such tasks run at a time, so that the runtime keeps its share of the processors.
+//! A task can move its work to another thread. The scheduler runs only a few such tasks at a time, so that the runtime keeps its share of the processors.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -27,7 +27,7 @@ const WAKES_PER_SLICE: usize = 32;
 /// Work of a tenant that counts as one round.
 const ROUND_WORK: Duration = Duration::from_micros(100);
 
-/// Time after which other tasks no longer wait for a task that still runs.
+/// Duration of a step after which other tasks stop waiting for it.
 const LONG_STEP: Duration = Duration::from_millis(200);
 
 /// The scheduler of a member.
@@ -111,7 +111,7 @@ impl WakeScheduler {
         Poll::Ready(output)
     }
 
-    /// Ends the step that has `begun` at this time, and adds its work.
+    /// Ends the step that started at `begun`, and adds its work.
     pub(crate) fn count(&self, tenant: &NextRound, begun: Instant, work: Duration) {
         let mut schedule = self.schedule.lock();
         schedule.work += work / u32::try_from(workers()).unwrap_or(u32::MAX);
@@ -143,6 +143,8 @@ impl WakeScheduler {
             }
             drop(schedule);
             woken.into_iter().for_each(|(_, waker)| waker.wake());
+            // The runtime runs the last woken task first. This empty task takes that place, so the others keep their order.
+            tokio::spawn(async {});
         }
     }
 }
@@ -187,6 +189,13 @@ mod tests {
     async fn a_tenant_does_not_wait_for_all_tasks_of_another_one() {
         let order: Vec<_> = order_of([0; 20].into_iter().chain([1])).await.into_iter().flatten().collect();
         assert_eq!((&order[..3], order.len()), (&[0, 0, 1][..], 21));
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+    async fn a_worker_thread_runs_the_task_with_the_lowest_rank_first() {
+        let order = tokio::spawn(order_of(0..10)).await.unwrap();
+        // The last new task runs before the others arrive.
+        assert_eq!(order.into_iter().flatten().take(2).collect::<Vec<_>>(), [9, 0]);
     }
 
     #[tokio::test(start_paused = true)]

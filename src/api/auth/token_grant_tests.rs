@@ -155,7 +155,7 @@ fn what_cannot_be_carried_is_refused() {
 }
 
 #[test]
-fn the_subjects_of_one_issuer_and_namespace_are_one_tenant() {
+fn the_subjects_of_one_issuer_with_the_same_namespaces_are_one_tenant() {
     let tenant = |issued_by: &str, subject: &str, coord: &str| {
         let token = AccessToken { issuer: issued_by.into(), subject: subject.into(), ..token("kv:read", Some(coord)) };
         TokenGrant::of(token, &issuer(&[])).expect("a grant").identity.tenant().to_owned()

@@ -415,6 +415,12 @@ mod tests {
         }
         assert_eq!(still_open(&victims).len(), 7);
         assert_eq!(still_open(&flood), Vec::from_iter((0..217).chain(268..300)), "the newest eighth is served too");
+        victims[0].1.abort();
+        tokio::task::yield_now().await;
+        for _ in 0..40 {
+            flood.push(stream(&admission, 9, &[]).await);
+        }
+        assert!(!flood[268].1.is_finished() && flood[269].1.is_finished(), "the oldest one got the free place");
     }
 
     #[tokio::test]

@@ -3,7 +3,7 @@
 //! with the most.
 //!
 //! A client can get tokens for many subjects, and sometimes for many [tenants](model::Identity::tenant). So a small tenant
-//! loses no connection with a request in progress. Instead, the new connection stays among the anonymous ones.
+//! loses no busy connection of its share. Instead, the new connection stays among the anonymous ones until a place is free.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Arc, LazyLock};
@@ -50,6 +50,8 @@ pub(crate) struct Connections {
 pub(crate) struct Shares {
     /// The connections that are not authenticated yet, or that got no place in a share.
     pub(crate) anonymous: BTreeMap<u64, Activity>,
+    /// The owners of those that got no place.
+    waiting: BTreeMap<u64, Owner>,
     tenants: Ranking<Ranking<Connections>>,
     authenticated_max: usize,
 }
@@ -113,7 +115,9 @@ impl Shares {
         }
         let Some(Owner { user, .. }) = self.close_one_for(owner) else {
             let activity = self.change(owner, |connections| connections.by_number.remove(&number));
-            return self.anonymous.extend(activity.map(|activity| (number, activity)));
+            self.anonymous.extend(activity.map(|activity| (number, activity)));
+            self.waiting.insert(number, owner.clone());
+            return;
         };
         if may_warn() {
             tracing::warn!(
@@ -123,7 +127,7 @@ impl Shares {
         }
     }
 
-    /// Closes an idle connection of the largest share. A share above the guaranteed part otherwise loses its newest one. So the
+    /// Closes an idle connection of the largest share. If it has none and exceeds its guaranteed part, closes its newest one. So the
     /// old streams of a user stay, also if its clients connect again and again. Returns the owner of the closed connection.
     fn close_one_for(&mut self, newcomer: &Owner) -> Option<Owner> {
         let (tenant, users) = self.tenants.largest(&newcomer.tenant)?;
@@ -137,11 +141,17 @@ impl Shares {
         Some(largest)
     }
 
-    /// Removes a connection.
+    /// Removes a connection. The oldest connection without a place gets its place.
     pub(crate) fn remove(&mut self, number: u64, owner: Option<&Owner>) {
         self.anonymous.remove(&number);
+        self.waiting.remove(&number);
         if let Some(owner) = owner {
             self.change(owner, |connections| connections.by_number.remove(&number));
+        }
+        while self.tenants.size < self.authenticated_max
+            && let Some((number, owner)) = self.waiting.pop_first()
+        {
+            self.assign(number, &owner);
         }
     }
 

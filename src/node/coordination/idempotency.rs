@@ -16,7 +16,7 @@ const KEPT_HOURS: u64 = 24;
 
 const HOUR_MS: u64 = 3_600_000;
 
-/// [Weight](state::DataSize::weight) of the answers on a lease from which further answers get another lease. One log entry deletes all
+/// [Weight](state::DataSize::weight) of the answers on a lease at which the member uses the next lease. One log entry deletes all
 /// answers of a lease, and other writes wait for it.
 const LEASE_WEIGHT_MAX: i64 = if cfg!(test) { 2 } else { 25_000 };
 

@@ -77,7 +77,7 @@ async fn show_some(rest: &Rest, caller: &Identity, namespace: &Namespace, ids: &
     auth.with_catch_up(caller, || auth.permit_read(caller, &records)).await.map_err(Problem::of_read)?;
     let leases: Vec<LeaseId> = ids.iter().map(|id| id.lease()).collect();
     let lifetimes = confirmed_lifetimes(rest, &leases).await;
-    // This member has caught up meanwhile, so the roles can have changed.
+    // The roles may have changed during the wait.
     auth.permit_read(caller, &records).map_err(Problem::of_read)?;
     let revision = rest.handle.revision();
     let mut items = Vec::new();

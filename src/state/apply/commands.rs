@@ -31,7 +31,7 @@ use crate::{DataSize, Fault, Machine, ReadError, Tenant};
 /// Maximum TTL of a lease in seconds (etcd's figure). The edge checks it too; this check covers every entry.
 const LEASE_TTL_MAX: i64 = 9_000_000_000;
 
-/// Maximum [length](model::stored_key_bytes) in bytes of a key that a user other than root creates. The longest names of recipes fit.
+/// Maximum [length](model::stored_key_bytes) in bytes of a key that a user other than root creates. The longest name of a recipe fits.
 ///
 /// Three such keys fit into a partition of a table's index. With longer keys, the top level of that index gets as large as the data. All reads
 /// wait while fjall loads it after a merge.

@@ -45,7 +45,7 @@ pub struct Reader {
 pub struct Sizes {
     /// Bytes on disk, and in memory waiting for a flush.
     pub total: u64,
-    /// Bytes of live keys and values, but at most `total`, which may be smaller because of compression.
+    /// Bytes of live keys and values, but at most `total`, which may be smaller because keys share their prefixes on disk.
     pub in_use: u64,
 }
 

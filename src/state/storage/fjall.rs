@@ -133,7 +133,8 @@ fn open_partitions(database: &Database) -> Result<Partitions, Fault> {
 /// Options for the tables that are merged. They keep the indexes small compared with the data, also with long keys.
 ///
 /// All reads wait while fjall finishes a merge (`lsm-tree`: `compaction/worker.rs`). It then writes the index of the last table, and loads the top
-/// level of each new index. Only the size of the written data limits a table. So the data are not compressed, and only pairs of keys share a prefix.
+/// level of each new index. fjall limits a table only by the size of its written data. Compression would fit more keys into a table, and enlarge
+/// its index. So these tables use no compression, and below level 0 only pairs of keys share a prefix.
 fn merged_options() -> KeyspaceCreateOptions {
     KeyspaceCreateOptions::default()
         .data_block_compression_policy(CompressionPolicy::all(CompressionType::None))

@@ -3,8 +3,8 @@
 //!
 //! fjall deletes merged tables while it holds a lock that every reader needs. Deleting a table of 64 MiB can take as
 //! long as a hundred syncs (`reclaim`), and there are up to a dozen. So handles keep the old tables alive until the
-//! merge is over, and another thread deletes them. These handles end with the store. A later handle would delete its file
-//! while the store is opened again, or after a new table has got the same number.
+//! merge is over, and another thread deletes them. The store drops these handles when it closes. Otherwise a handle could
+//! delete a file while the store is opened again, or the file of a new table with the same number.
 //!
 //! A merge that fills the disk would make the store fail, and no merge is urgent. So merges wait while free space is
 //! low, and leave it to the log and to flushes.
