@@ -56,6 +56,10 @@ const COMPACTION_THREADS: usize = 1;
 /// Maximum number of open files; tables are large and few.
 const OPEN_FILES_MAX: usize = 256;
 
+/// Maximum size in bytes of a record that a scan of the history or the log copies. A record shares the memory of its block, and there a
+/// block can end with a value of several megabytes. No limit for the size of an answer would count that memory.
+const COPIED_BYTES_MAX: usize = 1024 * 1024;
+
 /// fjall's minimum. The journal is never used.
 const JOURNAL_BYTES: u64 = 64 * 1024 * 1024;
 
@@ -385,8 +389,12 @@ impl FjallView {
         end: Bound<&[u8]>,
     ) -> impl Iterator<Item = Result<(Bytes, Bytes), Fault>> + Send + use<'v> {
         let entries = self.snapshot.range::<&[u8], _>(&self.partitions[partition], (start, end));
-        entries.map(|entry| {
+        entries.map(move |entry| {
             let (key, record) = entry.into_inner().map_err(|error| self.directory.failed(error))?;
+            if partition > 0 && record.len() <= COPIED_BYTES_MAX {
+                let mut copy = Bytes::from([&*key, &*record].concat());
+                return Ok((copy.split_to(key.len()), copy));
+            }
             let value = self.with_large(&key, Bytes::from(record))?;
             Ok((Bytes::from(key), value))
         })
@@ -479,6 +487,22 @@ mod tests {
         let tables = storage.partitions[0].tree.current_version();
         assert_eq!(tables.iter_tables().map(|table| table.metadata.data_block_count).sum::<u64>(), 100);
         assert!(storage.partitions[0].disk_space() > 900 * 1900);
+    }
+
+    #[test]
+    fn a_small_old_record_does_not_keep_the_memory_of_its_large_neighbour() {
+        let folder = tempfile::tempdir().unwrap();
+        let storage = FjallStorage::create(Directory::new(folder.path().join("store"), true, None)).unwrap();
+        for tag in [0x30, 0x40] {
+            let records = [(1, 100), (2, 2 * COPIED_BYTES_MAX)];
+            let records = records.map(|(name, bytes)| (Bytes::from(vec![tag, name]), Some(vec![7; bytes].into())));
+            storage.ingest(&mut records.clone().into_iter()).unwrap();
+            let view = storage.view();
+            let mut scan = view.range(Bound::Included(&[tag]), Bound::Excluded(&[tag + 1]));
+            let (key, value) = scan.next().unwrap().unwrap();
+            assert_eq!((key, Some(&value)), (records[0].0.clone(), records[0].1.as_ref()));
+            assert!(value.is_unique(), "the scan still has the block");
+        }
     }
 
     #[test]
