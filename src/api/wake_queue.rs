@@ -81,7 +81,7 @@ pin_project! {
 
 impl WakeQueue {
     pub(crate) fn new(scheduler: Arc<WakeScheduler>) -> Self {
-        Self { scheduler, ..Self::default() }
+        Self { line: Mutex::default(), scheduler, next_round: NextRound::default() }
     }
 
     /// Sends the later wakes of the running task through this queue, if the task is [`Queueable`].
