@@ -471,6 +471,10 @@ pub struct RenewLeasesRequest {
     /// Whether the sender has checked the rights of the clients. While authentication is on, the leader refuses other calls.
     #[prost(bool, tag = "3")]
     pub is_checked: bool,
+    /// For each lease, the index that the sender had applied before it checked the rights. A lease that a later entry granted counts as missing.
+    /// The list is empty if the sender has checked no rights.
+    #[prost(uint64, repeated, tag = "4")]
+    pub checked_at: ::prost::alloc::vec::Vec<u64>,
 }
 /// The leader's answer to keepalives.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -508,6 +512,9 @@ pub struct LeaseLifeRequest {
     /// Ids of the leases.
     #[prost(int64, repeated, tag = "2")]
     pub ids: ::prost::alloc::vec::Vec<i64>,
+    /// The index that the sender had applied before it checked the rights. A lease that a later entry granted counts as missing.
+    #[prost(uint64, optional, tag = "3")]
+    pub checked_at: ::core::option::Option<u64>,
 }
 /// Remaining time of leases.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use model::{LeaseId, MemberId};
+use model::{LeaseId, LogIndex, MemberId};
 use proto::quoratepb as pb;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout};
@@ -27,7 +27,8 @@ impl Handle {
         assert!(self.lease_authority.set(authority).is_ok(), "one lease keeper");
     }
 
-    /// Asks `leader` for the remaining time of leases; none for each that does not exist.
+    /// Asks `leader` for the remaining time of leases; none for each that does not exist. For `checked_at` see
+    /// [`LeaseAuthority`].
     ///
     /// # Errors
     ///
@@ -36,12 +37,14 @@ impl Handle {
         &self,
         leader: MemberId,
         ids: Vec<LeaseId>,
+        checked_at: LogIndex,
         deadline: Instant,
     ) -> Result<Vec<Option<pb::LeaseLife>>, NotLeading> {
         use pb::lease_life_response::Outcome;
         let peer = self.peers.to(leader.get()).ok_or(NotLeading)?;
         let header = Some(self.peers.header(leader.get()));
-        let request = pb::LeaseLifeRequest { header, ids: ids.into_iter().map(LeaseId::get).collect() };
+        let ids = ids.into_iter().map(LeaseId::get).collect();
+        let request = pb::LeaseLifeRequest { header, ids, checked_at: Some(checked_at.get()) };
         let answer = peer.lease_life(request, time_left(deadline)).await;
         match answer.ok().and_then(|response| response.outcome) {
             Some(Outcome::Lives(pb::LeaseLives { lives })) => {
@@ -51,8 +54,8 @@ impl Handle {
         }
     }
 
-    /// Asks `leader` to renew a lease. Returns its TTL in seconds, or none if the lease does not exist. `is_checked`
-    /// states that this member has caught up, and has then checked the rights of the client.
+    /// Asks `leader` to renew a lease. Returns its TTL in seconds, or none if the lease does not exist. With
+    /// [`checked_at`](LeaseAuthority), this member has caught up, and has then checked the rights of the client.
     ///
     /// # Errors
     ///
@@ -62,11 +65,11 @@ impl Handle {
         &self,
         leader: MemberId,
         id: LeaseId,
-        is_checked: bool,
+        checked_at: Option<LogIndex>,
         deadline: Instant,
     ) -> KeepaliveResult {
         let (answer, answered) = oneshot::channel();
-        let keepalive = Keepalive { leader, id, is_checked, deadline, answer };
+        let keepalive = Keepalive { leader, id, checked_at, deadline, answer };
         send_to_shared(&self.keepalives, keepalive).await.map_err(|_stopped| NotLeading)?;
         answered.await.unwrap_or(Err(NotLeading))
     }

@@ -4,7 +4,7 @@
 use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
-use model::{LeaseId, MemberId};
+use model::{LeaseId, LogIndex, MemberId};
 use proto::quoratepb as pb;
 use proto::quoratepb::renew_leases_response::Outcome;
 use tokio::sync::{mpsc, oneshot};
@@ -31,8 +31,8 @@ pub(crate) const ASK_AGAIN: i64 = -1;
 pub(crate) struct Keepalive {
     pub(super) leader: MemberId,
     pub(super) id: LeaseId,
-    /// Whether this member has checked the rights of the client.
-    pub(super) is_checked: bool,
+    /// The applied index before this member checked the rights of the client; `None` without a check.
+    pub(super) checked_at: Option<LogIndex>,
     pub(super) deadline: Instant,
     pub(super) answer: oneshot::Sender<KeepaliveResult>,
 }
@@ -49,12 +49,12 @@ impl KeepaliveTask {
         let mut calls: FuturesUnordered<BoxFuture<'static, ()>> = FuturesUnordered::new();
         let mut queue: Vec<Keepalive> = Vec::new();
         loop {
+            let kind = |renewal: &Keepalive| (renewal.leader, renewal.checked_at.is_some());
             while calls.len() < CALLS_MAX
-                && let Some((leader, is_checked)) = queue.first().map(|renewal| (renewal.leader, renewal.is_checked))
+                && let Some(first @ (leader, _)) = queue.first().map(kind)
             {
-                let batch =
-                    queue.extract_if(.., |renewal| renewal.leader == leader && renewal.is_checked == is_checked);
-                calls.push(Box::pin(call(self.peers.clone(), leader, is_checked, batch.collect())));
+                let batch = queue.extract_if(.., |renewal| kind(renewal) == first);
+                calls.push(Box::pin(call(self.peers.clone(), leader, batch.collect())));
             }
             tokio::select! {
                 biased;
@@ -68,10 +68,11 @@ impl KeepaliveTask {
 }
 
 /// Sends one batch and distributes the answers.
-async fn call(peers: Peers, leader: MemberId, is_checked: bool, batch: Vec<Keepalive>) {
+async fn call(peers: Peers, leader: MemberId, batch: Vec<Keepalive>) {
     let ids = batch.iter().map(|renewal| renewal.id.get()).collect();
+    let checked_at = batch.iter().filter_map(|renewal| renewal.checked_at.map(LogIndex::get)).collect();
     let renewed = match batch.iter().map(|renewal| renewal.deadline).max() {
-        Some(deadline) => renew(&peers, leader, ids, is_checked, deadline).await,
+        Some(deadline) => renew(&peers, leader, ids, checked_at, deadline).await,
         None => Err(NotLeading),
     };
     let ttls = renewed.ok().filter(|ttls| ttls.len() == batch.len());
@@ -87,11 +88,12 @@ async fn renew(
     peers: &Peers,
     leader: MemberId,
     ids: Vec<i64>,
-    is_checked: bool,
+    checked_at: Vec<u64>,
     deadline: Instant,
 ) -> Result<Vec<i64>, NotLeading> {
     let peer = peers.to(leader.get()).ok_or(NotLeading)?;
-    let request = pb::RenewLeasesRequest { header: Some(peers.header(leader.get())), ids, is_checked };
+    let header = Some(peers.header(leader.get()));
+    let request = pb::RenewLeasesRequest { header, ids, is_checked: !checked_at.is_empty(), checked_at };
     let answer = peer.renew_leases(request, time_left(deadline)).await;
     match answer.ok().and_then(|response| response.outcome) {
         Some(Outcome::Renewed(renewed)) => Ok(renewed.ttls),

@@ -2,7 +2,7 @@
 //! implemented by the crate above.
 
 use futures::future::BoxFuture;
-use model::LeaseId;
+use model::{LeaseId, LogIndex};
 use proto::quoratepb::LeaseLife;
 
 /// The member does not lead, or cannot confirm it. Ask again, possibly another member.
@@ -13,10 +13,18 @@ pub struct NotLeading;
 pub type KeepaliveResult = Result<Option<i64>, NotLeading>;
 
 /// Source of the remaining time of leases, if this member leads. Ask it through [`crate::Handle::ask_as_leader`].
+///
+/// A member checks the rights of a client before it asks. Meanwhile the lease can end, and another client can take its id. So each
+/// request has `checked_at`: the index that the member had applied before the check. A lease that a later entry granted counts as missing.
+/// It is `None` if the member has checked no rights.
 pub trait LeaseAuthority: Send + Sync {
-    /// Renews leases. Each lease has its own result, because the leases belong to different clients.
-    fn renew(&self, ids: Vec<LeaseId>) -> BoxFuture<'static, Vec<KeepaliveResult>>;
+    /// Renews leases, given as id and `checked_at`. Each lease has its own result, because the leases belong to different clients.
+    fn renew(&self, leases: Vec<(LeaseId, Option<LogIndex>)>) -> BoxFuture<'static, Vec<KeepaliveResult>>;
 
     /// Returns the remaining time of each lease; none if the lease does not exist.
-    fn lives(&self, ids: Vec<LeaseId>) -> BoxFuture<'static, Result<Vec<Option<LeaseLife>>, NotLeading>>;
+    fn lives(
+        &self,
+        ids: Vec<LeaseId>,
+        checked_at: Option<LogIndex>,
+    ) -> BoxFuture<'static, Result<Vec<Option<LeaseLife>>, NotLeading>>;
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt, future, stream};
-use model::{ClusterId, LeaseId, Level, Revision};
+use model::{ClusterId, LeaseId, Level, LogIndex, Revision};
 use openraft::raft::{AppendEntriesResponse, StreamAppendError, VoteRequest};
 use parking_lot::Mutex;
 use proto::quoratepb as pb;
@@ -189,13 +189,14 @@ impl Service {
 
     async fn renew_leases(self, request: pb::RenewLeasesRequest, timeout: Duration) -> pb::RenewLeasesResponse {
         use pb::renew_leases_response::Outcome;
-        let ids = request.ids.into_iter().map(LeaseId::new).collect();
+        let mut checked_at = request.checked_at.into_iter().map(LogIndex::new);
+        let leases = request.ids.into_iter().map(|id| (LeaseId::new(id), checked_at.next())).collect();
         let renew = |authority: &dyn LeaseAuthority| {
             // The sender has not applied `auth enable` yet. It asks again, and refuses its client after it has caught up.
             if !request.is_checked && self.handle.applied.reader.is_auth_enabled() {
                 return future::ready(Err(NotLeading)).boxed();
             }
-            authority.renew(Vec::clone(&ids)).map(Ok).boxed()
+            authority.renew(Vec::clone(&leases)).map(Ok).boxed()
         };
         let outcome = match self.ask_authority(timeout, renew).await {
             Ok(ttls) => {
@@ -210,7 +211,8 @@ impl Service {
     async fn lease_life(self, request: pb::LeaseLifeRequest, timeout: Duration) -> pb::LeaseLifeResponse {
         use pb::lease_life_response::Outcome;
         let ids: Vec<LeaseId> = request.ids.into_iter().map(LeaseId::new).collect();
-        let outcome = match self.ask_authority(timeout, |authority| authority.lives(ids.clone())).await {
+        let checked_at = request.checked_at.map(LogIndex::new);
+        let outcome = match self.ask_authority(timeout, |authority| authority.lives(ids.clone(), checked_at)).await {
             Ok(lives) => {
                 let lives = lives.into_iter().map(Option::unwrap_or_default).collect();
                 Outcome::Lives(pb::LeaseLives { lives })

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use futures::future::{self, BoxFuture};
-use model::{AuthCommand, Command, Identity, LeaseId, Proposal, ROOT};
+use model::{AuthCommand, Command, Identity, LeaseId, LogIndex, Proposal, ROOT};
 use tokio::sync::watch;
 use tokio::time::sleep;
 
@@ -13,24 +13,32 @@ use super::soon;
 use crate::leader::read_index::READ_INBOX;
 use crate::{KeepaliveResult, LeaseAuthority, LeaseLife, NotLeading};
 
-/// Renews leases with odd ids when it is enabled, and counts the calls. It has no answer for negative ids.
+/// Renews leases with odd ids when it is enabled, and counts the calls. It has no answer for negative ids. The TTL
+/// is the sum of the id and `checked_at`.
 struct OddLeases {
     calls: AtomicUsize,
     open: watch::Receiver<bool>,
 }
 
 impl LeaseAuthority for Arc<OddLeases> {
-    fn renew(&self, ids: Vec<LeaseId>) -> BoxFuture<'static, Vec<KeepaliveResult>> {
+    fn renew(&self, leases: Vec<(LeaseId, Option<LogIndex>)>) -> BoxFuture<'static, Vec<KeepaliveResult>> {
         self.calls.fetch_add(1, Ordering::Relaxed);
         let mut open = self.open.clone();
         Box::pin(async move {
             let _ = open.wait_for(|open| *open).await;
-            let renew = |id: i64| if id < 0 { Err(NotLeading) } else { Ok((id % 2 == 1).then_some(id)) };
-            ids.into_iter().map(LeaseId::get).map(renew).collect()
+            let renew = |(id, checked_at): (LeaseId, Option<LogIndex>)| {
+                let ttl = id.get() + checked_at.unwrap_or_default().get().cast_signed();
+                if id.get() < 0 { Err(NotLeading) } else { Ok((id.get() % 2 == 1).then_some(ttl)) }
+            };
+            leases.into_iter().map(renew).collect()
         })
     }
 
-    fn lives(&self, _ids: Vec<LeaseId>) -> BoxFuture<'static, Result<Vec<Option<LeaseLife>>, NotLeading>> {
+    fn lives(
+        &self,
+        _ids: Vec<LeaseId>,
+        _checked_at: Option<LogIndex>,
+    ) -> BoxFuture<'static, Result<Vec<Option<LeaseLife>>, NotLeading>> {
         Box::pin(future::ready(Err(NotLeading)))
     }
 }
@@ -65,7 +73,7 @@ async fn keepalives_of_a_followers_clients_travel_together() {
     let leases = Arc::new(OddLeases { calls: AtomicUsize::new(0), open });
     cluster.at(leader).handle.serve_leases(Arc::new(leases.clone()));
     let handle = &cluster.at(follower).handle;
-    let renewals = (1..=CLIENTS).map(|lease| handle.renew_lease(id(leader), LeaseId::new(lease), false, soon()));
+    let renewals = (1..=CLIENTS).map(|lease| handle.renew_lease(id(leader), LeaseId::new(lease), None, soon()));
     // In one poll: otherwise tokio would make so many futures yield in between, and later ones could not gather.
     let mut renewals = tokio::task::unconstrained(future::join_all(renewals));
     // Now all are in progress, and the first few calls wait.
@@ -78,7 +86,7 @@ async fn keepalives_of_a_followers_clients_travel_together() {
     let calls = leases.calls.load(Ordering::Relaxed);
     assert!((1..=10).contains(&calls), "{calls} calls");
 
-    let nobody = handle.renew_lease(id(follower), LeaseId::new(1), false, soon()).await;
+    let nobody = handle.renew_lease(id(follower), LeaseId::new(1), None, soon()).await;
     assert_eq!(nobody, Err(NotLeading), "it does not lead, and has no lease authority");
     cluster.shutdown().await;
 }
@@ -99,9 +107,9 @@ async fn a_leader_with_authentication_refuses_unchecked_keepalives() {
         let proposal = Proposal { id: number, proposed_at_ms: 0, identity, command };
         handle.propose(proposal.encode(), soon()).await.unwrap().reply.result.unwrap();
     }
-    let renewals =
-        [true, false, true].map(|is_checked| handle.renew_lease(id(leader), LeaseId::new(1), is_checked, soon()));
-    assert_eq!(future::join_all(renewals).await, [Ok(Some(1)), Err(NotLeading), Ok(Some(1))]);
+    let renewals = [Some(10), None, Some(20)]
+        .map(|at| handle.renew_lease(id(leader), LeaseId::new(1), at.map(LogIndex::new), soon()));
+    assert_eq!(future::join_all(renewals).await, [Ok(Some(11)), Err(NotLeading), Ok(Some(21))]);
     cluster.shutdown().await;
 }
 
@@ -114,7 +122,7 @@ async fn a_lease_without_an_answer_fails_no_other_keepalive_of_its_call() {
     let leases = Arc::new(OddLeases { calls: AtomicUsize::new(0), open: watch::channel(true).1 });
     cluster.at(leader).handle.serve_leases(Arc::new(leases));
     let handle = &cluster.at(follower).handle;
-    let renewals = [1, -1, 2].map(|lease| handle.renew_lease(id(leader), LeaseId::new(lease), false, soon()));
+    let renewals = [1, -1, 2].map(|lease| handle.renew_lease(id(leader), LeaseId::new(lease), None, soon()));
     assert_eq!(future::join_all(renewals).await, [Ok(Some(1)), Err(NotLeading), Ok(None)]);
     cluster.shutdown().await;
 }

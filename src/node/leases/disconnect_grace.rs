@@ -40,10 +40,12 @@ impl Sessions<'_> {
         // This member may be behind. Meanwhile authentication may be on, the client may have lost its rights, or the id may name another session.
         self.handle.confirm_reads().await?;
         if self.handle.auth().is_enabled() {
-            if !self.handle.leases().exists_for(identity, lease) {
-                return Err(Rejection::LeaseNotFound.into());
-            }
-            self.handle.auth().permit_renewal(identity, lease)?;
+            let leases = self.handle.leases();
+            let check = || {
+                let is_same = leases.info(lease)?.owner == owner && !leases.is_foreign(identity, lease);
+                is_same.then(|| self.handle.auth().permit_renewal(identity, lease))
+            };
+            leases.look_at(lease, check).ok_or(Rejection::LeaseNotFound)??;
         }
         let command = if seconds > 0 {
             Command::LeaseShorten { id: lease, remaining: seconds, owner }

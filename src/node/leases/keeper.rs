@@ -12,6 +12,7 @@
 //! the time of day in a proposal is for records. The wall clock is one of three parts of an id, and is never read back from it. So a clock that
 //! jumps by a day neither ends a lease nor keeps one.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -40,11 +41,19 @@ const REQUESTS_MAX: usize = 4096;
 const RETRY_AFTER: Duration = Duration::from_secs(3);
 
 enum Request {
-    KeepAlive { id: LeaseId, answer: oneshot::Sender<KeepAliveAnswer> },
-    Lives { ids: Vec<LeaseId>, answer: oneshot::Sender<Result<Vec<Option<LeaseLife>>, Unavailable>> },
+    KeepAlive {
+        id: LeaseId,
+        checked_at: Option<LogIndex>,
+        answer: oneshot::Sender<KeepAliveAnswer>,
+    },
+    Lives {
+        ids: Vec<LeaseId>,
+        checked_at: Option<LogIndex>,
+        answer: oneshot::Sender<Result<Vec<Option<LeaseLife>>, Unavailable>>,
+    },
 }
 
-/// Handle of the keeper.
+/// Handle of the keeper. For `checked_at` see [`LeaseAuthority`].
 #[derive(Clone, Debug)]
 pub(crate) struct KeeperHandle {
     requests: mpsc::Sender<Request>,
@@ -57,8 +66,8 @@ impl KeeperHandle {
     /// # Errors
     ///
     /// [`Unavailable::NoLeader`] when this member does not lead, or when the lease has expired and still exists. Ask again.
-    pub(crate) async fn keep_alive(&self, id: LeaseId) -> KeepAliveAnswer {
-        self.ask(|answer| Request::KeepAlive { id, answer }).await
+    pub(crate) async fn keep_alive(&self, id: LeaseId, checked_at: Option<LogIndex>) -> KeepAliveAnswer {
+        self.ask(|answer| Request::KeepAlive { id, checked_at, answer }).await
     }
 
     /// Returns the remaining lives of leases, with `None` for each lease that does not exist.
@@ -66,8 +75,12 @@ impl KeeperHandle {
     /// # Errors
     ///
     /// [`Unavailable::NoLeader`] when this member does not lead.
-    pub(crate) async fn lives(&self, ids: Vec<LeaseId>) -> Result<Vec<Option<LeaseLife>>, Unavailable> {
-        self.ask(|answer| Request::Lives { ids, answer }).await
+    pub(crate) async fn lives(
+        &self,
+        ids: Vec<LeaseId>,
+        checked_at: Option<LogIndex>,
+    ) -> Result<Vec<Option<LeaseLife>>, Unavailable> {
+        self.ask(|answer| Request::Lives { ids, checked_at, answer }).await
     }
 
     /// Returns a channel with the term in which this member leads and the keeper's clocks run.
@@ -86,18 +99,22 @@ impl KeeperHandle {
 }
 
 impl LeaseAuthority for KeeperHandle {
-    fn renew(&self, ids: Vec<LeaseId>) -> BoxFuture<'static, Vec<KeepaliveResult>> {
+    fn renew(&self, leases: Vec<(LeaseId, Option<LogIndex>)>) -> BoxFuture<'static, Vec<KeepaliveResult>> {
         let keeper = self.clone();
         Box::pin(async move {
-            let renewals = ids.into_iter().map(|id| keeper.keep_alive(id));
+            let renewals = leases.into_iter().map(|(id, checked_at)| keeper.keep_alive(id, checked_at));
             let renewed = futures::future::join_all(renewals).await;
             renewed.into_iter().map(|ttl| ttl.map_err(|_unavailable| NotLeading)).collect()
         })
     }
 
-    fn lives(&self, ids: Vec<LeaseId>) -> BoxFuture<'static, Result<Vec<Option<LeaseLife>>, NotLeading>> {
+    fn lives(
+        &self,
+        ids: Vec<LeaseId>,
+        checked_at: Option<LogIndex>,
+    ) -> BoxFuture<'static, Result<Vec<Option<LeaseLife>>, NotLeading>> {
         let keeper = self.clone();
-        Box::pin(async move { KeeperHandle::lives(&keeper, ids).await.map_err(|_unavailable| NotLeading) })
+        Box::pin(async move { KeeperHandle::lives(&keeper, ids, checked_at).await.map_err(|_unavailable| NotLeading) })
     }
 }
 
@@ -108,6 +125,8 @@ pub(crate) struct Keeper {
     checkpoints: Checkpoints,
     /// Index up to which the keeper has followed the log.
     told: LogIndex,
+    /// Grants after `told` that the table already has. A further request must not start their clocks again.
+    early_grants: BTreeSet<(LogIndex, LeaseId)>,
     /// The last known leader, and its term.
     known: Option<(Leadership, Term)>,
     /// Term in which this member leads, as far as the keeper has followed.
@@ -130,6 +149,7 @@ pub(crate) fn spawn(context: &Context, facts: FactReceiver, grace: Duration, tas
         revocations: Revocations::new(),
         checkpoints: Checkpoints::default(),
         told: LogIndex::default(),
+        early_grants: BTreeSet::new(),
         known: None,
         leading,
         led: None,
@@ -180,6 +200,7 @@ impl Keeper {
             Fact::Applied(batch) => self.follow(&batch),
             Fact::Missed => self.look_at_state(),
         }
+        self.early_grants.clear();
         self.checkpoints.told(&mut self.table, self.told);
     }
 
@@ -266,45 +287,55 @@ impl Keeper {
     /// Answers a request. A failure to send the answer is ignored, because the client has then gone.
     fn answer(&mut self, request: Request) {
         match request {
-            Request::KeepAlive { id, answer } => self.renew(id, answer),
-            Request::Lives { ids, answer } => {
-                let _ = answer.send(self.lives(&ids));
+            Request::KeepAlive { id, checked_at, answer } => self.renew(id, checked_at, answer),
+            Request::Lives { ids, checked_at, answer } => {
+                let _ = answer.send(self.lives(&ids, checked_at));
             }
         }
     }
 
-    fn lives(&mut self, ids: &[LeaseId]) -> Result<Vec<Option<LeaseLife>>, Unavailable> {
+    fn lives(&mut self, ids: &[LeaseId], checked_at: Option<LogIndex>) -> Result<Vec<Option<LeaseLife>>, Unavailable> {
         self.authority().ok_or(Unavailable::NoLeader)?;
-        ids.iter().for_each(|id| self.know(*id));
-        Ok(ids.iter().map(|id| self.table.life(*id, Instant::now())).collect())
+        Ok(ids
+            .iter()
+            .map(|id| if self.find(*id, checked_at) { self.table.life(*id, Instant::now()) } else { None })
+            .collect())
     }
 
-    /// Reads a lease if the state differs from the table: a client can have the answer to a grant or a revocation before the keeper has its batch.
+    /// Returns whether a lease exists that was granted at or before `checked_at`. The table then has it.
+    ///
+    /// A client can have the answer to a grant or a revocation before the keeper has its batch. The keeper then reads the lease from the state.
     /// It reads no other lease, because clients can cause this at will.
-    fn know(&mut self, id: LeaseId) {
-        if self.table.contains(id) == self.context.reader.has_lease(id) {
-            return;
+    fn find(&mut self, id: LeaseId, checked_at: Option<LogIndex>) -> bool {
+        let mut granted_at = self.context.reader.lease_granted_at(id);
+        if granted_at.is_some_and(|at| at > self.told) {
+            // Batches in the inbox are older than the state.
+            self.catch_up();
+            granted_at = self.context.reader.lease_granted_at(id);
         }
-        // Batches in the inbox are older than the state.
-        self.catch_up();
-        match self.context.reader.lease(id) {
-            Some(lease) if !self.table.contains(id) => {
-                self.table.grant(id, lease.ttl, Instant::now());
-                self.table.checkpoint(id, lease.remaining, Instant::now());
-            }
-            Some(_) => {}
-            None => self.forget(id),
+        let Some(at) = granted_at.filter(|at| checked_at.is_none_or(|checked_at| *at <= checked_at)) else {
+            return false;
+        };
+        let is_early = at > self.told && self.early_grants.insert((at, id));
+        if is_early || !self.table.contains(id) {
+            let reader = &self.context.reader;
+            let Some(lease) = reader.lease(id).filter(|_| reader.lease_granted_at(id) == Some(at)) else {
+                return false;
+            };
+            self.table.grant(id, lease.ttl, Instant::now());
+            self.table.checkpoint(id, lease.remaining, Instant::now());
         }
+        true
     }
 
     /// Answers a keepalive: at once, or after the log has voided a checkpoint.
-    fn renew(&mut self, id: LeaseId, answer: oneshot::Sender<KeepAliveAnswer>) {
+    fn renew(&mut self, id: LeaseId, checked_at: Option<LogIndex>, answer: oneshot::Sender<KeepAliveAnswer>) {
         if self.authority().is_none() {
             let _ = answer.send(Err(Unavailable::NoLeader));
             return;
         }
-        self.know(id);
-        match self.table.renew(id, Instant::now()) {
+        let renewal = if self.find(id, checked_at) { self.table.renew(id, Instant::now()) } else { Renewal::Unknown };
+        match renewal {
             Renewal::Unknown => drop(answer.send(Ok(None))),
             Renewal::Renewed { ttl } => {
                 self.context.metrics.leases_renewed.fetch_add(1, Ordering::Relaxed);

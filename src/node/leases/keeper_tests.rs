@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use model::{Identity, LeaseId};
+use model::{Identity, KeyValue, LeaseId, PutRequest};
 use tokio::task::{JoinSet, yield_now};
 use tokio::time::{Instant, sleep};
 
@@ -89,6 +89,33 @@ async fn the_session_of_a_closed_stream_ends_in_a_turn_of_its_user() {
         assert!(Instant::now() < deadline, "the session shall end");
         grant().await;
     }
+    drop(handle);
+    node.stop().await.unwrap();
+}
+
+/// The id changes its owner between the check of a request and the answer of the keeper.
+#[tokio::test]
+async fn a_request_reaches_no_lease_that_took_the_id_after_its_check() {
+    let directory = tempfile::tempdir().unwrap();
+    let node = testing::start(directory.path().join("a")).await;
+    let handle = node.handle();
+    let (leases, keeper, id) = (handle.leases(), handle.inner().keeper.clone(), LeaseId::new(7));
+    let ask = async |checked_at| {
+        let life = keeper.lives(vec![id], Some(checked_at)).await.unwrap()[0];
+        (keeper.keep_alive(id, Some(checked_at)).await.unwrap(), life.map(|life| life.granted_ttl))
+    };
+    leases.grant(Identity::default(), id, 100).await.unwrap();
+    let put = PutRequest { key: "k".into(), lease: id, ..PutRequest::default() };
+    handle.put(Identity::default(), put).await.unwrap();
+    let kv = KeyValue { key: "k".into(), lease: id, ..KeyValue::default() };
+    let of_key = async || (leases.ttl_of_key(&kv), leases.life_of_key(&kv).await.unwrap().map(|life| life.granted_ttl));
+    let first = leases.applied();
+    assert_eq!([ask(first).await, of_key().await], [(Some(100), Some(100)); 2]);
+
+    leases.revoke(Identity::default(), id).await.unwrap();
+    leases.grant(Identity::default(), id, 200).await.unwrap();
+    assert_eq!([ask(first).await, of_key().await], [(None, None); 2]);
+    assert_eq!(ask(leases.applied()).await, (Some(200), Some(200)));
     drop(handle);
     node.stop().await.unwrap();
 }

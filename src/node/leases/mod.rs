@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use consensus::{Leadership, LeaseLife, NotLeading};
-use model::{Command, Identity, LeaseId, MemberId, Rejection, Revision, Right};
+use model::{Command, Identity, KeyValue, LeaseId, LogIndex, MemberId, Rejection, Revision, Right};
 use recipes::config::Expect;
 use recipes::{OpenSession, PutExpiring, PutExpiringOutcome};
 use state::{LeaseInfo, Outcome};
@@ -105,8 +105,9 @@ impl Leases<'_> {
         // The keeper checks no rights. So this member checks them, after it has confirmed that its state is current. While authentication is
         // off here, it skips that confirmation, and the leader checks that authentication is still off.
         let here = |keeper: KeeperHandle| async move {
+            let checked_at = self.applied();
             match self.is_renewable(identity, id) {
-                Ok(true) => keeper.keep_alive(id).await.map(Ok),
+                Ok(true) => keeper.keep_alive(id, Some(checked_at)).await.map(Ok),
                 refused => Ok(refused.map(|_| None)),
             }
         };
@@ -115,14 +116,29 @@ impl Leases<'_> {
             if is_checked {
                 Box::pin(context.consensus.read_index(deadline)).await.map_err(|_unconfirmed| NotLeading)?;
             }
+            let checked_at = is_checked.then(|| self.applied());
             match self.is_renewable(identity, id) {
-                Ok(true) => context.consensus.renew_lease(leader, id, is_checked, deadline).await.map(Ok),
+                Ok(true) => context.consensus.renew_lease(leader, id, checked_at, deadline).await.map(Ok),
                 refused => Ok(refused.map(|_| None)),
             }
         };
-        let ttl = self.ask_authority(here, there).await??;
-        // Another client may have taken the id since the check.
-        Ok(ttl.filter(|_| !context.reader.is_foreign(id, identity)))
+        Ok(self.ask_authority(here, there).await??)
+    }
+
+    /// The index that this member has applied. Read it before the check of the rights, and pass it as [`checked_at`](consensus::LeaseAuthority).
+    fn applied(self) -> LogIndex {
+        self.handle.context().reader.applied().map(|applied| applied.index).unwrap_or_default()
+    }
+
+    /// Calls `look` if the local state has a lease. Calls it again if another lease took the id meanwhile, because its reads may have seen both.
+    pub(crate) fn look_at<T>(self, id: LeaseId, look: impl Fn() -> Option<T>) -> Option<T> {
+        let reader = &self.handle.context().reader;
+        loop {
+            let (granted_at, seen) = (reader.lease_granted_at(id)?, look());
+            if reader.lease_granted_at(id) == Some(granted_at) {
+                return seen;
+            }
+        }
     }
 
     /// Checks a renewal by the local state. Returns false if the lease does not exist for the client, whatever its rights: an error would end
@@ -182,20 +198,56 @@ impl Leases<'_> {
         self.handle.context().reader.look_at_lease_keys(id, is_below).unwrap_or_default()
     }
 
-    /// Returns the TTL of a lease in seconds, from the local state.
+    /// Whether the local state has a lease.
     #[must_use]
-    pub fn known_ttl(self, id: LeaseId) -> Option<i64> {
-        self.handle.context().reader.lease_ttl(id)
+    pub fn exists(self, id: LeaseId) -> bool {
+        self.handle.context().reader.has_lease(id)
     }
 
-    /// Remaining lives of several leases, in their order, by the leader's clock; `None` for each lease that does not exist.
+    /// Returns the TTL of a lease in seconds from the local state, if the client may read it.
+    #[must_use]
+    pub fn ttl_for(self, identity: &Identity, id: LeaseId) -> Option<i64> {
+        self.look_at(id, || self.permit_ttl(identity, id).ok().and(self.handle.context().reader.lease_ttl(id)))
+    }
+
+    /// Returns the TTL of a key's lease in seconds from the local state, if the key is still attached to that lease.
+    #[must_use]
+    pub fn ttl_of_key(self, kv: &KeyValue) -> Option<i64> {
+        let reader = &self.handle.context().reader;
+        self.look_at(kv.lease, || reader.lease_ttl(kv.lease).filter(|_| reader.is_attached(kv.lease, &kv.key)))
+    }
+
+    /// Returns the remaining life of a key's lease, if the key is still attached to that lease in the local state.
     ///
     /// # Errors
     ///
     /// [`Unavailable`] when no leader answers in time.
-    pub async fn lives(self, ids: &[LeaseId]) -> Result<Vec<Option<LeaseLife>>, Unavailable> {
-        let here = |keeper: KeeperHandle| async move { keeper.lives(ids.to_vec()).await };
-        let there = |leader, deadline| self.handle.context().consensus.lease_lives(leader, ids.to_vec(), deadline);
+    pub async fn life_of_key(self, kv: &KeyValue) -> Result<Option<LeaseLife>, Unavailable> {
+        let checked_at = self.applied();
+        if !self.handle.context().reader.is_attached(kv.lease, &kv.key) {
+            return Ok(None);
+        }
+        Ok(self.lives(&[kv.lease], checked_at).await?.pop().flatten())
+    }
+
+    /// Returns the remaining lives of several leases, in their order. A life is `None` if its lease does not exist, or if the client
+    /// may not read it.
+    ///
+    /// # Errors
+    ///
+    /// [`Unavailable`] when no leader answers in time.
+    pub async fn lives_for(self, identity: &Identity, ids: &[LeaseId]) -> Result<Vec<Option<LeaseLife>>, Unavailable> {
+        self.handle.confirm_reads().await?;
+        let checked_at = self.applied();
+        let permitted = |id: &LeaseId| if self.permit_ttl(identity, *id).is_ok() { *id } else { LeaseId::NONE };
+        self.lives(&ids.iter().map(permitted).collect::<Vec<_>>(), checked_at).await
+    }
+
+    /// Asks for the remaining lives of leases by the leader's clock.
+    async fn lives(self, ids: &[LeaseId], checked_at: LogIndex) -> Result<Vec<Option<LeaseLife>>, Unavailable> {
+        let consensus = &self.handle.context().consensus;
+        let here = |keeper: KeeperHandle| async move { keeper.lives(ids.to_vec(), Some(checked_at)).await };
+        let there = |leader, deadline| consensus.lease_lives(leader, ids.to_vec(), checked_at, deadline);
         self.ask_authority(here, there).await
     }
 
@@ -204,31 +256,37 @@ impl Leases<'_> {
     ///
     /// # Errors
     ///
-    /// As [`AccessControl::permit_read`](crate::AccessControl::permit_read) for a client that asks for keys and may not read all of them. As
-    /// [`Self::permit_ttl`] for other clients. See [`Error`].
+    /// As [`AccessControl::permit_read`](crate::AccessControl::permit_read) for a client that asks for keys and may not read all of them.
+    /// [`Rejection::PermissionDenied`] for another client that may neither renew the lease nor read one of its keys. See [`Error`].
     pub async fn time_to_live(
         self,
         identity: &Identity,
         id: LeaseId,
         with_keys: bool,
     ) -> Result<Option<(LeaseLife, Vec<Bytes>)>, Error> {
-        let Some(life) = self.lives(&[id]).await?.pop().flatten() else { return Ok(None) };
-        // The leader may be ahead of this member, whose state has the keys.
         self.handle.confirm_reads().await?;
+        let checked_at = self.applied();
+        let Some(keys) = self.keys_for(identity, id, with_keys)? else { return Ok(None) };
+        Ok(self.lives(&[id], checked_at).await?.pop().flatten().map(|life| (life, keys)))
+    }
+
+    /// The local part of [`Self::time_to_live`]: the check, and the keys.
+    fn keys_for(self, identity: &Identity, id: LeaseId, with_keys: bool) -> Result<Option<Vec<Bytes>>, Rejection> {
         let reader = &self.handle.context().reader;
+        let Some(is_empty) = reader.look_at_lease_keys(id, BTreeSet::is_empty) else { return Ok(None) };
         // Clients of etcd read a key and then the TTL of its lease. If the key is gone by then, they expect an ended lease, not a refusal.
-        let is_empty = reader.look_at_lease_keys(id, BTreeSet::is_empty).unwrap_or_default();
         if is_empty && self.permit_ttl(identity, id) == Err(Rejection::PermissionDenied) {
             return Ok(None);
         }
         if !with_keys {
-            self.permit_ttl(identity, id)?;
-            return Ok(reader.has_lease(id).then(|| (life, Vec::new())));
+            return self.permit_ttl(identity, id).map(|()| Some(Vec::new()));
         }
         let auth = self.handle.auth().current();
         let rights = auth.present_rights(identity)?;
-        let attached = reader.look_at_lease_keys(id, |keys| may_list_keys(rights, id, keys).map(|()| copied(keys)));
-        Ok(attached.transpose()?.map(|keys| (life, keys)))
+        let keys =
+            reader.look_at_lease_keys(id, |keys| may_list_keys(rights, id, keys).map(|()| copied(keys))).transpose()?;
+        // The last key may have gone since the check.
+        Ok(keys.filter(|keys| !keys.is_empty() || self.permit_ttl(identity, id) != Err(Rejection::PermissionDenied)))
     }
 
     /// Checks that a client may read the TTL of a lease, by the local state.
@@ -236,7 +294,7 @@ impl Leases<'_> {
     /// # Errors
     ///
     /// [`Rejection::PermissionDenied`] if the lease has an owner, and the client may neither renew it nor read one of its keys.
-    pub fn permit_ttl(self, identity: &Identity, id: LeaseId) -> Result<(), Rejection> {
+    fn permit_ttl(self, identity: &Identity, id: LeaseId) -> Result<(), Rejection> {
         let auth = self.handle.auth().current();
         let rights = auth.present_rights(identity)?;
         let is_hidden = |keys: &BTreeSet<Bytes>| keys.is_empty() || rights.may_with_any(Right::Read, keys).is_err();

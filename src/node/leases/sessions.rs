@@ -94,11 +94,14 @@ impl Sessions<'_> {
             // Also for a missing session, so that the answer does not show the namespace of an id.
             auth.current().present_rights(identity)?.may_take_part(record)?;
             // The session may have ended while this member caught up.
-            if !is_open || !self.handle.context().reader.is_attached(lease, record) {
-                return Ok(None);
-            }
-            auth.permit_renewal(identity, lease)?;
-            Ok(self.handle.leases().info(lease))
+            let leases = self.handle.leases();
+            let check = || {
+                let info = leases
+                    .info(lease)
+                    .filter(|_| is_open && self.handle.context().reader.is_attached(lease, record))?;
+                Some(auth.permit_renewal(identity, lease).map(|()| info))
+            };
+            leases.look_at(lease, check).transpose()
         };
         Ok(auth.with_catch_up(identity, find).await?)
     }

@@ -98,7 +98,7 @@ impl ClaimDocument {
     pub(crate) async fn of(rest: &Rest, caller: &Identity, resource: &Resource, claim: &Claim) -> Self {
         let holder = match &claim.holder {
             Some(kv) if !claim.is_held() => {
-                let life = expires_in(rest, kv.lease).await;
+                let life = expires_in(rest, kv).await;
                 Some(Holder::of(rest, caller, resource, kv).await.with_life(life))
             }
             _ => None,

@@ -110,7 +110,7 @@ async fn refusal(rest: &Rest, caller: &Identity, resource: &Resource, outcome: C
     };
     let holder = match &kv {
         Some(kv) => {
-            let life = expires_in(rest, kv.lease).await;
+            let life = expires_in(rest, kv).await;
             Some(Holder::of(rest, caller, resource, kv).await.with_life(life))
         }
         None => None,

@@ -203,7 +203,7 @@ async fn join_or_update(request: Participation<MemberRequest>) -> Result<Respons
     let membership = Membership {
         group: group.name.clone(),
         member: GroupMember::from(&kv),
-        life: Lifetime::of(&rest, kv.lease),
+        life: Lifetime::of_key(&rest, &kv),
         resource: group.url(),
         revision: revision.get(),
     };

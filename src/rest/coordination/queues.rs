@@ -345,7 +345,7 @@ pub(crate) async fn take(
                 attempt,
                 token: hold.create_revision.get(),
                 session: SessionId::of(hold.lease).to_string(),
-                life: Lifetime::of(&rest, hold.lease),
+                life: Lifetime::of_key(&rest, &hold),
                 revision: revision.get(),
             };
             let location = format!("{}/claims/{}", queue.url(), crate::request::url::escape_in_path(&loan.claim));

@@ -158,7 +158,7 @@ impl Leader {
 
     /// The remaining lifetime of the leader's session.
     pub(crate) async fn life(rest: &Rest, ranking: &Ranking) -> Option<Span> {
-        expires_in(rest, ranking.line.first()?.lease).await
+        expires_in(rest, ranking.line.first()?).await
     }
 
     /// The same with the remaining lifetime of its session.

@@ -131,7 +131,7 @@ pub(crate) async fn show(
         StatusCode::NOT_MODIFIED.into_response()
     } else if accepts(&headers, "application/json") {
         let is_present = kv.lease.is_some() && !consistency.serializable && consistency.revision == Revision::ZERO;
-        let expires_in = if is_present { expires_in(&rest, kv.lease).await } else { None };
+        let expires_in = if is_present { expires_in(&rest, &kv).await } else { None };
         let answer = || axum::Json(KeyDocument { expires_in, ..wanted.document(&kv) }).into_response();
         rest.rendering.run_for(&caller, kv.value.len(), answer).await
     } else {

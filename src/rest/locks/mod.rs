@@ -98,7 +98,7 @@ pub(crate) async fn show(
     let Line { holder, waiters, has_more, claims, revision } =
         Line::read(&rest, &caller, &prefix, &page).await.map_err(|error| page.problem(error))?;
     let life = match &holder {
-        Some(kv) => expires_in(&rest, kv.lease).await,
+        Some(kv) => expires_in(&rest, kv).await,
         None => None,
     };
     let mut lock = Lock::of(rest.at(&caller, revision), &resource, holder.as_ref(), claims).await;

@@ -36,6 +36,7 @@ use crate::request::path::SessionPath;
 use crate::request::resource::Resource;
 use crate::sessions::claims::{CLAIMS_MAX, SessionClaim, claimed_resources};
 use crate::sessions::notice::{Notice, NoticeKind};
+use crate::sessions::record::Lifetime;
 use crate::sessions::{Session, SessionState, find_record, not_found};
 use crate::state::Rest;
 
@@ -115,10 +116,10 @@ pub(crate) async fn follow(
     let framing = Framing::accepted(&headers).unwrap_or(Framing::EventStream);
     let record = find_record(&rest, &caller, &namespace, id).await.map_err(Problem::of_read)?;
     let record = record.ok_or_else(|| not_found(id))?;
-    // After the read, which has brought this member up to date.
+    let feed = rest.handle.sessions().follow(id.lease()).await.map_err(Problem::of_read)?;
+    // The check comes last, because another client may have taken the id before the feed began.
     let info = rest.handle.sessions().find_own(&caller, id.lease(), &namespace.session_record(id)).await;
     let info = info.map_err(Problem::of_read)?.ok_or_else(|| not_found(id))?;
-    let feed = rest.handle.sessions().follow(id.lease()).await.map_err(Problem::of_read)?;
     // HEAD opens no stream, so its end must not shorten the session.
     let grace = record.disconnect_grace_s.filter(|_| method != Method::HEAD);
     let grace = grace.and_then(|seconds| i64::try_from(seconds).ok());
@@ -127,7 +128,7 @@ pub(crate) async fn follow(
         // Another stream may have closed just before. If this renewal fails, the client can still send a keepalive within the grace.
         grace.renew().await;
     }
-    let session = Session::of(&rest, id, record, rest.handle.revision());
+    let session = Session::of(&rest, id, record, Lifetime::of_ttl(info.ttl), rest.handle.revision());
     let own = KeyRange::Single(namespace.session_record(id));
     let heartbeat = Heartbeat::new(rest.draining.clone(), caller.expires_at());
     let heartbeat = if caller.owns(&info.owner) {
@@ -282,7 +283,7 @@ impl SessionEvents {
     /// and then the grace has begun.
     fn set_interval(&mut self) {
         let seconds = |seconds: i64| Duration::from_secs(u64::try_from(seconds).unwrap_or(1).max(1));
-        if let Some(ttl) = self.rest.handle.leases().known_ttl(self.id.lease()) {
+        if let Some(ttl) = self.rest.handle.leases().ttl_for(&self.caller, self.id.lease()) {
             let of_grace = self.grace.as_ref().map(|grace| seconds(grace.seconds()) / 4);
             self.heartbeat.beat_at_least_every(of_grace.unwrap_or(Duration::MAX).min(seconds(ttl) / 3));
         }

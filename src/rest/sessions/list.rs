@@ -17,7 +17,7 @@ use crate::request::query::Query;
 use crate::request::range::after;
 use crate::request::reply::reply;
 use crate::sessions::Session;
-use crate::sessions::record::{SessionRecord, confirmed_lifetimes, remaining};
+use crate::sessions::record::{Lifetime, SessionRecord, lifetimes, remaining};
 use crate::state::Rest;
 
 /// Maximum number of ids in one request.
@@ -76,7 +76,7 @@ async fn show_some(rest: &Rest, caller: &Identity, namespace: &Namespace, ids: &
     let (auth, records) = (rest.handle.auth(), KeyRange::prefix(namespace.session_records()));
     auth.with_catch_up(caller, || auth.permit_read(caller, &records)).await.map_err(Problem::of_read)?;
     let leases: Vec<LeaseId> = ids.iter().map(|id| id.lease()).collect();
-    let lifetimes = confirmed_lifetimes(rest, &leases).await;
+    let lifetimes = lifetimes(rest, caller, &leases).await;
     // The roles may have changed during the wait.
     auth.permit_read(caller, &records).map_err(Problem::of_read)?;
     let revision = rest.handle.revision();
@@ -84,15 +84,11 @@ async fn show_some(rest: &Rest, caller: &Identity, namespace: &Namespace, ids: &
     for (at, id) in ids.into_iter().enumerate() {
         let life = lifetimes.as_ref().map(|lifetimes| lifetimes.get(at).copied().flatten());
         // Without an answer of the leader, a session counts as alive if this member has its lease.
-        if life == Some(None)
-            || !is_of(rest, namespace, id)
-            || rest.handle.leases().permit_ttl(caller, id.lease()).is_err()
-        {
-            continue;
-        }
+        let ttl = rest.handle.leases().ttl_for(caller, id.lease());
+        let Some(ttl) = ttl.filter(|_| life != Some(None) && is_of(rest, namespace, id)) else { continue };
         let record = rest.at(caller, revision).key(namespace.session_record(id)).await.map_err(Problem::of_read)?;
         let record = record.filter(|kv| kv.lease == id.lease()).map(|kv| SessionRecord::of(&kv));
-        let session = Session::of(rest, id, record.unwrap_or_default(), revision);
+        let session = Session::of(rest, id, record.unwrap_or_default(), Lifetime::of_ttl(ttl), revision);
         items.push(Session { expires_in: life.flatten().map(remaining), ..session });
     }
     let listing = Listing { items, next_page_token: None, revision: revision.get() };
@@ -126,5 +122,5 @@ impl Filter {
 pub(crate) fn session_of(rest: &Rest, prefix: &Bytes, kv: &KeyValue, revision: Revision) -> Option<Session> {
     let id = std::str::from_utf8(kv.key.strip_prefix(prefix.as_ref())?).ok()?;
     let id = SessionId::parse(id).ok().filter(|id| id.lease() == kv.lease)?;
-    Some(Session::of(rest, id, SessionRecord::of(kv), revision))
+    Some(Session::of(rest, id, SessionRecord::of(kv), Lifetime::of_key(rest, kv), revision))
 }

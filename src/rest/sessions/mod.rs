@@ -92,14 +92,14 @@ pub(crate) struct KeepaliveRequest {
 }
 
 impl Session {
-    /// The session with this record. Its lifetime is absent if this member does not have its lease.
-    pub(crate) fn of(rest: &Rest, id: SessionId, record: SessionRecord, revision: Revision) -> Self {
+    /// The session with this record.
+    pub(crate) fn of(rest: &Rest, id: SessionId, record: SessionRecord, life: Lifetime, revision: Revision) -> Self {
         let seconds = |seconds| Span::from(Duration::from_secs(seconds));
         Self {
             id: id.to_string(),
             name: record.name,
             labels: record.labels,
-            life: Lifetime::of(rest, id.lease()),
+            life,
             disconnect_grace: record.disconnect_grace_s.map(seconds),
             lock_delay: record.lock_delay.map(|delay| seconds(delay.seconds.into())),
             epoch: rest.epoch().to_string(),
@@ -134,7 +134,7 @@ pub(crate) async fn create(
         return Err(conflict(id));
     }
     let location = format!("{}/sessions/{id}", url::of_namespace(&namespace));
-    let session = Session { life: Lifetime::of_ttl(opened.ttl), ..Session::of(&rest, id, record, opened.revision) };
+    let session = Session::of(&rest, id, record, Lifetime::of_ttl(opened.ttl), opened.revision);
     Ok(reply(StatusCode::CREATED, opened.revision, [(LOCATION, location)], &session))
 }
 
@@ -171,7 +171,7 @@ pub(crate) async fn open(
             return Err(conflict(id));
         }
     }
-    let session = Session { life: Lifetime::of_ttl(opened.ttl), ..Session::of(&rest, id, record, opened.revision) };
+    let session = Session::of(&rest, id, record, Lifetime::of_ttl(opened.ttl), opened.revision);
     Ok(reply(status, opened.revision, [], &session))
 }
 
@@ -198,12 +198,11 @@ pub(crate) async fn show(
     State(rest): State<Rest>,
     Call(caller, SessionPath { namespace, session: id }): Call<SessionPath>,
 ) -> Result<Response, Problem> {
-    let record = find_record(&rest, &caller, &namespace, id).await.map_err(Problem::of_read)?;
-    let record = record.ok_or_else(|| not_found(id))?;
-    let revision = rest.handle.revision();
-    let (expires_in, claims) =
-        tokio::join!(expires_in(&rest, id.lease()), claims_of(rest.latest(&caller), &namespace, id));
-    let session = Session { expires_in, ..Session::of(&rest, id, record, revision) };
+    let kv = rest.handle.sessions().record(&caller, id.lease(), namespace.session_record(id)).await;
+    let kv = kv.map_err(Problem::of_read)?.ok_or_else(|| not_found(id))?;
+    let (revision, life) = (rest.handle.revision(), Lifetime::of_key(&rest, &kv));
+    let (expires_in, claims) = tokio::join!(expires_in(&rest, &kv), claims_of(rest.latest(&caller), &namespace, id));
+    let session = Session { expires_in, ..Session::of(&rest, id, SessionRecord::of(&kv), life, revision) };
     let state = SessionState { session, claims };
     Ok(reply(StatusCode::OK, revision, [], &state))
 }
@@ -256,7 +255,7 @@ pub(crate) async fn close(
     let found = rest.handle.sessions().find_to_close(&caller, id.lease(), &namespace.session_record(id)).await;
     let found = found.map_err(Problem::of_read)?;
     if found.is_none() {
-        let is_another = rest.handle.leases().known_ttl(id.lease()).is_some();
+        let is_another = rest.handle.leases().exists(id.lease());
         return if is_another { Err(not_found(id)) } else { Ok(StatusCode::NO_CONTENT.into_response()) };
     }
     match rest.handle.leases().revoke(caller.0, id.lease()).await {

@@ -89,31 +89,26 @@ impl Lifetime {
 
     /// The lifetime of a session whose id comes from a path or from the name of a key. It is empty if the caller may not read it.
     pub(crate) fn of_named(rest: &Rest, caller: &Identity, lease: LeaseId) -> Self {
-        rest.handle.leases().permit_ttl(caller, lease).map(|()| Self::of(rest, lease)).unwrap_or_default()
+        rest.handle.leases().ttl_for(caller, lease).map(Self::of_ttl).unwrap_or_default()
     }
 
-    /// The lifetime of a session; empty if it has ended. The lease must have a key that the caller may read or use.
-    pub(crate) fn of(rest: &Rest, lease: LeaseId) -> Self {
-        rest.handle.leases().known_ttl(lease).map(Self::of_ttl).unwrap_or_default()
+    /// The lifetime of the session of a key that the caller may read or use. It is empty if the key has left the session.
+    pub(crate) fn of_key(rest: &Rest, kv: &KeyValue) -> Self {
+        rest.handle.leases().ttl_of_key(kv).map(Self::of_ttl).unwrap_or_default()
     }
 }
 
-/// Time until a session expires, if the leader answers in time.
+/// Time until the session of a key expires, if the leader answers in time. The caller must have the right to read or use the key.
 ///
 /// It waits for the leader, and thousands of requests can wait together. So call it before you copy a large value into a document.
-pub(crate) async fn expires_in(rest: &Rest, lease: LeaseId) -> Option<Span> {
-    lifetimes(rest, &[lease]).await?.pop().flatten().map(remaining)
+pub(crate) async fn expires_in(rest: &Rest, kv: &KeyValue) -> Option<Span> {
+    timeout(LIFE_DEADLINE, rest.handle.leases().life_of_key(kv)).await.ok()?.ok()?.map(remaining)
 }
 
-/// Lifetimes of sessions from the leader, in the order of `leases`, if it answers in time; `None` for ended sessions.
-async fn lifetimes(rest: &Rest, leases: &[LeaseId]) -> Option<Vec<Option<LeaseLife>>> {
-    timeout(LIFE_DEADLINE, rest.handle.leases().lives(leases)).await.ok()?.ok()
-}
-
-/// Returns [`lifetimes`] after this member has caught up. A member that is behind may know an id as an earlier session of another client.
-pub(crate) async fn confirmed_lifetimes(rest: &Rest, leases: &[LeaseId]) -> Option<Vec<Option<LeaseLife>>> {
-    let lifetimes = lifetimes(rest, leases).await?;
-    timeout(LIFE_DEADLINE, rest.handle.confirm_reads()).await.ok()?.ok().map(|_| lifetimes)
+/// Lifetimes of sessions in the order of `leases`, if the leader answers in time. A lifetime is `None` if its session has ended, or if the
+/// caller may not read it.
+pub(crate) async fn lifetimes(rest: &Rest, caller: &Identity, leases: &[LeaseId]) -> Option<Vec<Option<LeaseLife>>> {
+    timeout(LIFE_DEADLINE, rest.handle.leases().lives_for(caller, leases)).await.ok()?.ok()
 }
 
 /// Remaining lifetime of a session.

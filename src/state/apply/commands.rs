@@ -6,7 +6,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use model::{
     AlarmChange, AuthCommand, Change, Command, Event, EventKind, Identity, KeyRange, KeyValue, LeaseChange,
-    LeaseCheckpoint, LeaseId, Level, LogId, Proposal, Rejection, Revision, Right, RightSet, Rights, SetQuota, Usage,
+    LeaseCheckpoint, LeaseId, Level, LogId, LogIndex, Proposal, Rejection, Revision, Right, RightSet, Rights, SetQuota,
+    Usage,
 };
 use recipes::sync::election_led;
 use recipes::{Guard, Ledger};
@@ -364,7 +365,8 @@ impl Machine {
         if ttl > LEASE_TTL_MAX {
             return Err(Rejection::LeaseTtlTooLarge);
         }
-        self.shared.leases.write().grant(id, ttl, key, &owner, is_chosen)?;
+        let index = LogIndex::new(self.head.applied.map_or(0, |previous| previous.index.get() + 1));
+        self.shared.leases.write().grant(id, ttl, key, &owner, is_chosen, index)?;
         group.leases.push(LeaseChange::Granted { id, ttl });
         Ok(Outcome::LeaseGranted { id, ttl })
     }

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
-use model::{Event, Identity, KeyRange, LeaseId, Rejection, Right, Rights, namespace_of};
+use model::{Event, Identity, KeyRange, LeaseId, LogIndex, Rejection, Right, Rights, namespace_of};
 use recipes::names::{VERBATIM_NAMESPACE, notified_session};
 use recipes::sync::candidacy_of_leader;
 use recipes::{InUse, ResourceCounts, SESSION_RECORDS, contender_key, is_session_record, lists_keys};
@@ -56,6 +56,8 @@ struct Lease {
     key: Option<Bytes>,
     owner: Box<str>,
     is_chosen: bool,
+    /// See [`Reader::lease_granted_at`](crate::Reader::lease_granted_at). It is only in memory, so no command may depend on it.
+    granted_at: LogIndex,
 }
 
 impl Lease {
@@ -208,6 +210,11 @@ impl LeaseTable {
         Some(LeaseInfo { ttl: lease.ttl, remaining: lease.remaining, key, owner, is_chosen: lease.is_chosen })
     }
 
+    /// See [`Reader::lease_granted_at`](crate::Reader::lease_granted_at).
+    pub(crate) fn granted_at(&self, id: LeaseId) -> Option<LogIndex> {
+        self.leases.get(&id).map(|lease| lease.granted_at)
+    }
+
     /// Amount of data of the keys of a lease.
     pub(crate) fn size(&self, id: LeaseId) -> DataSize {
         self.leases.get(&id).map(|lease| lease.size).unwrap_or_default()
@@ -345,6 +352,7 @@ impl LeaseTable {
         key: Option<Bytes>,
         owner: &str,
         is_chosen: bool,
+        granted_at: LogIndex,
     ) -> Result<(), Rejection> {
         if !id.is_some() {
             return Err(Rejection::LeaseNotFound);
@@ -352,7 +360,7 @@ impl LeaseTable {
         if self.contains(id) {
             return Err(Rejection::LeaseExists);
         }
-        let lease = Lease { ttl, key, owner: owner.into(), is_chosen, ..Lease::default() };
+        let lease = Lease { ttl, key, owner: owner.into(), is_chosen, granted_at, ..Lease::default() };
         self.note(format::lease_key(id), Some(lease.record()));
         self.insert(id, lease);
         Ok(())

@@ -10,8 +10,8 @@ use std::sync::{Arc, Weak};
 use arc_swap::ArcSwap;
 use bytes::Bytes;
 use model::{
-    Alarm, Change, Command, Event, Identity, KeyRange, KeyValue, LeaseId, Level, LogId, MemberId, RangeRequest,
-    RangeResponse, Rejection, Revision, Rights, Succession, TxnRequest, TxnResponse,
+    Alarm, Change, Command, Event, Identity, KeyRange, KeyValue, LeaseId, Level, LogId, LogIndex, MemberId,
+    RangeRequest, RangeResponse, Rejection, Revision, Rights, Succession, TxnRequest, TxnResponse,
 };
 use recipes::InUse;
 
@@ -282,6 +282,13 @@ impl Reader {
     #[must_use]
     pub fn lease(&self, id: LeaseId) -> Option<LeaseInfo> {
         self.shared.load().leases.read().info(id)
+    }
+
+    /// The index of the entry that granted a lease, if the lease exists. It distinguishes leases that have the same id one after the
+    /// other. It is 0 if this member has loaded the lease from its store or from a snapshot.
+    #[must_use]
+    pub fn lease_granted_at(&self, id: LeaseId) -> Option<LogIndex> {
+        self.shared.load().leases.read().granted_at(id)
     }
 
     /// The TTL of a lease in seconds, if it exists.

@@ -42,11 +42,11 @@ async fn forwarded_calls_go_through_and_back() {
     let applied = |index| ProposeOutcome { outcome: Some(propose_outcome::Outcome::Applied(LogId { term: 1, index })) };
     assert_eq!(peer.propose(proposals, LONG).await, Ok(ProposeResponse { outcomes: vec![applied(1), applied(2)] }));
     let renewed = renew_leases_response::Outcome::Renewed(RenewedLeases { ttls: vec![4, -1] });
-    let renewal = RenewLeasesRequest { header: None, ids: vec![4, -1], is_checked: true };
+    let renewal = RenewLeasesRequest { header: None, ids: vec![4, -1], is_checked: true, checked_at: vec![8, 9] };
     assert_eq!(peer.renew_leases(renewal, LONG).await, Ok(RenewLeasesResponse { outcome: Some(renewed) }));
     let life = |granted_ttl| LeaseLife { granted_ttl, remaining: 1 };
     let lives = lease_life_response::Outcome::Lives(LeaseLives { lives: vec![life(9), life(7)] });
-    let question = LeaseLifeRequest { header: None, ids: vec![9, 7] };
+    let question = LeaseLifeRequest { header: None, ids: vec![9, 7], checked_at: Some(8) };
     assert_eq!(peer.lease_life(question, LONG).await, Ok(LeaseLifeResponse { outcome: Some(lives) }));
     let member = Member { id: 3, name: "three".to_owned(), ..Default::default() };
     let change = Some(change_members_request::Change::Add(member.clone()));
