@@ -6,6 +6,8 @@
 //! command   = tag:u8 fields          the rows of `wire!` below; a new meaning gets a new tag
 //! ```
 //!
+//! The first byte is greater by 16 if the proposal [has a turn](Proposal::has_turn).
+//!
 //! Decoding refuses unknown tags, trailing bytes and transactions nested deeper than [`DEPTH_MAX`]. `wire.rs` defines
 //! the forms of the fields.
 
@@ -26,6 +28,8 @@ mod format {
     pub(super) const PLAIN: u8 = 1;
     /// The entry carries the rights that an access token grants.
     pub(super) const GRANTED: u8 = 2;
+    /// A flag beside one of the numbers above.
+    pub(super) const HAS_TURN: u8 = 16;
 }
 
 /// Maximum nesting of transactions. The limit on operations is lower, so no valid request reaches it.
@@ -47,8 +51,9 @@ impl Proposal {
             _ => 128,
         };
         let mut out = BytesMut::with_capacity(96 + payload_bytes);
-        let Identity { user, auth_revision, grant } = &self.identity;
-        out.put_u8(if grant.is_some() { format::GRANTED } else { format::PLAIN });
+        let Identity { user, auth_revision, grant, user_tenant: _ } = &self.identity;
+        let number = if grant.is_some() { format::GRANTED } else { format::PLAIN };
+        out.put_u8(if self.has_turn { number | format::HAS_TURN } else { number });
         self.id.put(&mut out);
         self.proposed_at_ms.put(&mut out);
         user.put(&mut out);
@@ -73,12 +78,19 @@ impl Proposal {
         }
         let (id, proposed_at_ms) = (u64::get(from)?, u64::get(from)?);
         let (user, auth_revision) = (String::get(from)?, u64::get(from)?);
-        let grant = match format {
+        let grant = match format & !format::HAS_TURN {
             format::GRANTED => Some(Arc::new(Grant::decode(Bytes::get(from)?)?)),
             _ => None,
         };
         let command = Command::decode(input)?;
-        Ok(Self { id, proposed_at_ms, identity: Identity { user, auth_revision, grant }, command })
+        let has_turn = format & format::HAS_TURN != 0;
+        Ok(Self {
+            id,
+            proposed_at_ms,
+            identity: Identity { user, auth_revision, grant, user_tenant: None },
+            command,
+            has_turn,
+        })
     }
 
     /// The id of the proposal in `encoded`, without decoding the rest; none if the bytes are no proposal.
@@ -108,14 +120,14 @@ impl Proposal {
 }
 
 const fn is_known(format: u8) -> bool {
-    matches!(format, format::PLAIN | format::GRANTED)
+    matches!(format & !format::HAS_TURN, format::PLAIN | format::GRANTED)
 }
 
 /// The command of the proposal in `encoded`.
 fn command_of(encoded: &[u8]) -> Option<&[u8]> {
     let auth_revision_bytes = 8;
     let rest = after_bytes(encoded.get(HEAD_BYTES..)?)?.get(auth_revision_bytes..)?;
-    if encoded.first() == Some(&format::GRANTED) { after_bytes(rest) } else { Some(rest) }
+    if encoded.first()? & !format::HAS_TURN == format::GRANTED { after_bytes(rest) } else { Some(rest) }
 }
 
 /// The rest of `encoded` after a length and as many bytes.

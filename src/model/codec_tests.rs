@@ -185,9 +185,10 @@ fn proposal() -> impl Strategy<Value = Proposal> {
     let grant = proptest::option::of(grant());
     (any::<[u64; 3]>(), ".{0,8}", grant, command).prop_map(
         |([id, proposed_at_ms, auth_revision], user, grant, command)| Proposal {
+            has_turn: id % 2 == 0,
             id,
             proposed_at_ms,
-            identity: Identity { user, auth_revision, grant },
+            identity: Identity { user, auth_revision, grant, user_tenant: None },
             command,
         },
     )
@@ -229,7 +230,7 @@ fn nested(depth: usize) -> Proposal {
     for _ in 1..depth {
         txn = TxnRequest { success: vec![Op::Txn(txn)], ..TxnRequest::default() };
     }
-    Proposal { id: 1, proposed_at_ms: 0, identity: Identity::default(), command: Command::Txn(txn) }
+    Proposal { has_turn: false, id: 1, proposed_at_ms: 0, identity: Identity::default(), command: Command::Txn(txn) }
 }
 
 #[test]
@@ -269,7 +270,7 @@ fn decoding_shares_memory() {
 #[test]
 fn a_release_is_recognised_without_decoding() {
     let of = |identity: &Identity, command: Command| {
-        Proposal { id: 1, proposed_at_ms: 2, identity: identity.clone(), command }.encode()
+        Proposal { has_turn: false, id: 1, proposed_at_ms: 2, identity: identity.clone(), command }.encode()
     };
     let is_three = |recipe: &[u8]| recipe == [3];
     let grant = Grant::new(vec![(RightSet::default(), "prefix".into())]).expect("little");

@@ -114,6 +114,8 @@ pub struct Identity {
     /// Rights from the access token of an external issuer. Its subject is no user of the auth store: [`Self::user`]
     /// names issuer and subject. `None` for users, whose rights are in the auth store.
     pub grant: Option<Arc<Grant>>,
+    /// Name of a user's [tenant](Self::tenant), if the member has set one. It is not in the log.
+    pub user_tenant: Option<String>,
 }
 
 /// Value of [`Identity::auth_revision`] for the cluster itself. No auth store reaches this revision.
@@ -124,26 +126,33 @@ impl Identity {
     /// disconnected client left behind. No client gets this identity.
     #[must_use]
     pub const fn cluster() -> Self {
-        Self { user: String::new(), auth_revision: OF_THE_CLUSTER, grant: None }
+        Self { user: String::new(), auth_revision: OF_THE_CLUSTER, grant: None, user_tenant: None }
     }
 
     /// A user of the auth store, authenticated at its revision `auth_revision`.
     #[must_use]
     pub const fn of_user(name: String, auth_revision: u64) -> Self {
-        Self { user: name, auth_revision, grant: None }
+        Self { user: name, auth_revision, grant: None, user_tenant: None }
     }
 
     /// The subject of an access token.
     #[must_use]
     pub const fn of_subject(name: String, grant: Arc<Grant>) -> Self {
-        Self { user: name, auth_revision: 0, grant: Some(grant) }
+        Self { user: name, auth_revision: 0, grant: Some(grant), user_tenant: None }
     }
 
     /// The name under which it shares turns and limits with other clients. A user is its own tenant. All subjects of
     /// one issuer with rights in the same namespaces are one tenant, because a client can get tokens for many subjects.
     #[must_use]
     pub fn tenant(&self) -> &str {
-        self.grant.as_ref().and_then(|grant| grant.tenant.as_deref()).unwrap_or(&self.user)
+        let of_grant = self.grant.as_ref().and_then(|grant| grant.tenant.as_deref());
+        of_grant.or(self.user_tenant.as_deref()).unwrap_or(&self.user)
+    }
+
+    /// The name under which it has the limits that it does not share with its tenant.
+    #[must_use]
+    pub fn client(&self) -> Cow<'_, str> {
+        if self.grant.is_some() { self.owner() } else { Cow::Borrowed(self.tenant()) }
     }
 
     /// Its name as the owner of stored answers. A subject has a mark, because a user can have the same name.
@@ -199,4 +208,7 @@ pub struct Proposal {
     pub identity: Identity,
     /// The command.
     pub command: Command,
+    /// Whether the proposer paces the command as a long one. If not, the state machine can refuse it with
+    /// [`Rejection::NeedsTurn`](crate::Rejection::NeedsTurn).
+    pub has_turn: bool,
 }

@@ -74,6 +74,10 @@ pub enum Rejection {
     /// The user has the maximum number of leases and sessions. Revoke some, or wait until they expire.
     #[error("lease limit of the user reached")]
     TooManyLeases,
+    /// The command ends a large lease, or has to examine long queues for the end of a lease. The member proposes it again
+    /// [with a turn](crate::Proposal::has_turn), so clients do not see this refusal.
+    #[error("etcdserver: too many requests")]
+    NeedsTurn,
     /// Authentication cannot be enabled without the user `root`. Add it first.
     #[error("etcdserver: root user does not exist")]
     RootUserNotExist,

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
-use consensus::{Committed, ProposeError};
+use consensus::{Committed, ProposeError, in_own_task};
 use model::{Command, Identity, LogIndex, Proposal, Rejection, Revision, Term};
 use state::{Outcome, Reader};
 use tokio::time::{Instant, timeout};
@@ -50,12 +50,23 @@ impl Proposer {
 
     /// Proposes a decision that this member made by its own clocks as the leader in `term`, on behalf of the cluster. The proposal
     /// goes to this member's own log while that term lasts, and never to another leader. Returns its log index and the outcome.
+    /// The caller paces its long commands.
     ///
     /// # Errors
     ///
     /// As [`Proposer::propose`]; [`Unavailable::NoLeader`] when the term is over.
     pub(crate) async fn propose_as_leader(&self, term: Term, command: Command) -> Result<(LogIndex, Outcome), Error> {
-        let (payload, deadline) = self.prepare(Identity::cluster(), command)?;
+        self.propose_in_term(term, command, true).await
+    }
+
+    /// As [`Proposer::propose_as_leader`], but the command may lack a [turn](Proposal::has_turn).
+    pub(crate) async fn propose_in_term(
+        &self,
+        term: Term,
+        command: Command,
+        has_turn: bool,
+    ) -> Result<(LogIndex, Outcome), Error> {
+        let (payload, deadline, _) = self.prepare(Identity::cluster(), command, has_turn)?;
         #[cfg(seeded_bugs)]
         if model::seeded_bug("expiry by a follower") {
             let committed = self.pending().end(self.consensus.propose(payload, deadline).await)?;
@@ -72,13 +83,14 @@ impl Proposer {
     ///
     /// As [`Proposer::propose`].
     pub(crate) async fn propose_as_cluster(&self, command: Command) -> Result<(LogIndex, Revision), Error> {
-        let (payload, deadline) = self.prepare(Identity::cluster(), command)?;
+        let (payload, deadline, _) = self.prepare(Identity::cluster(), command, false)?;
         let committed = self.pending().end(self.consensus.propose(payload, deadline).await)?;
         committed.reply.result?;
         Ok((committed.log_id.index, committed.reply.revision))
     }
 
     /// Proposes `command` and waits until it is applied here. Returns the revision for the header of the answer, and the outcome.
+    /// If the command needs a turn, this method proposes it again as a long write.
     ///
     /// # Errors
     ///
@@ -88,8 +100,21 @@ impl Proposer {
     /// # Cancel safety
     ///
     /// Dropping the future does not withdraw the proposal: it may still be committed.
-    pub(crate) async fn propose(&self, identity: Identity, command: Command) -> Result<(Revision, Outcome), Error> {
-        let (payload, deadline) = self.prepare(identity, command)?;
+    pub(crate) async fn propose(
+        self: &Arc<Self>,
+        identity: Identity,
+        command: Command,
+    ) -> Result<(Revision, Outcome), Error> {
+        let (payload, deadline, identity) = self.prepare(identity, command, false)?;
+        match self.commit(payload.clone(), deadline).await {
+            Err(Error::Rejected(Rejection::NeedsTurn)) => {}
+            answer => return answer,
+        }
+        let command = Proposal::decode(payload).expect("the state machine has decoded it").command;
+        in_own_task(Box::pin(Arc::clone(self).propose_long(identity, command, None))).await
+    }
+
+    async fn commit(&self, payload: Bytes, deadline: Instant) -> Result<(Revision, Outcome), Error> {
         let committed = self.pending().end(self.consensus.propose(payload, deadline).await)?;
         Ok((committed.reply.revision, committed.reply.result?))
     }
@@ -117,19 +142,26 @@ impl Proposer {
         // The command continues after its client has hung up, and keeps its permit until the end.
         let proposed = tokio::spawn(async move {
             let _turn = turn;
-            self.propose(identity, command).await
+            let (payload, deadline, _) = self.prepare(identity, command, true)?;
+            self.commit(payload, deadline).await
         });
         proposed.await.unwrap_or(Err(Unavailable::Stopped.into()))
     }
 
-    /// Encodes a proposal. Returns its bytes and its deadline.
-    fn prepare(&self, identity: Identity, command: Command) -> Result<(Bytes, Instant), Error> {
-        let proposal = Proposal { id: self.ids.proposal(), proposed_at_ms: (self.clock)(), identity, command };
+    /// Encodes a proposal. Returns its bytes, its deadline, and the identity, whose tenant is not in the bytes.
+    fn prepare(
+        &self,
+        identity: Identity,
+        command: Command,
+        has_turn: bool,
+    ) -> Result<(Bytes, Instant, Identity), Error> {
+        let proposal =
+            Proposal { id: self.ids.proposal(), proposed_at_ms: (self.clock)(), identity, command, has_turn };
         let payload = proposal.encode();
         if payload.len() > self.request_bytes_max {
             return Err(Rejection::RequestTooLarge.into());
         }
-        Ok((payload, Instant::now() + self.request_timeout))
+        Ok((payload, Instant::now() + self.request_timeout, proposal.identity))
     }
 
     fn pending(&self) -> Pending<'_> {

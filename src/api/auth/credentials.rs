@@ -65,17 +65,18 @@ impl Credentials {
         Some(Self::new(Some(token_in(headers)?.into_owned()), None, None, None))
     }
 
-    /// The user whom the head of a request of any API names, if this member can tell it without a check of a signature and without
-    /// waiting. It chooses the account of the request, and grants nothing.
-    pub(crate) fn cached_user<'a>(
+    /// The [name](Identity::client) of the user whom the head of a request of any API names, if this member can tell the user without
+    /// a check of a signature and without waiting. It chooses the account of the request, and grants nothing.
+    pub(crate) fn cached_user(
         headers: &HeaderMap,
-        certificate: Option<&'a ClientCertificate>,
+        certificate: Option<&ClientCertificate>,
         handle: &Handle,
         access_tokens: Option<&AccessTokens>,
-    ) -> Option<Cow<'a, str>> {
+    ) -> Option<String> {
         match token_in(headers) {
-            Some(token) => user_of_cached(bare(&token), handle, access_tokens).map(Cow::Owned),
-            None => certificate.map(|certificate| Cow::Borrowed(certificate.common_name.as_str())),
+            Some(token) => user_of_cached(bare(&token), handle, access_tokens),
+            None => certificate
+                .map(|certificate| handle.auth().identify_certificate(&certificate.common_name).client().into_owned()),
         }
     }
 
@@ -151,12 +152,12 @@ impl Credentials {
 
     /// Records that the client of the connection is authenticated, and that the request is of this user.
     fn note_known(&self, identity: &Identity) {
-        let owner = identity.owner();
+        let client = identity.client();
         if let Some(activity) = &self.activity {
-            activity.know_as(identity.tenant(), &owner);
+            activity.know_as(identity.tenant(), &client, identity.grant.as_ref());
         }
         if let Some(account) = &self.account {
-            account.move_to(&owner);
+            account.move_to(&client);
         }
     }
 }
@@ -176,7 +177,8 @@ fn bare(token: &str) -> &str {
 
 /// The user or subject of a token that this member already knows.
 fn user_of_cached(token: &str, handle: &Handle, access_tokens: Option<&AccessTokens>) -> Option<String> {
-    handle.auth().cached_user(token).or_else(|| Some(access_tokens?.cached(token)?.identity.owner().into_owned()))
+    let of_user = handle.auth().cached_user(token).map(|identity| identity.client().into_owned());
+    of_user.or_else(|| Some(access_tokens?.cached(token)?.identity.client().into_owned()))
 }
 
 #[cfg(test)]

@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, LazyLock, OnceLock};
 use std::time::Instant;
 
+use model::Grant;
 use node::in_own_task;
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -33,7 +34,10 @@ struct Inner {
     /// Time of the last answer or of the connection's start, in nanoseconds.
     used_at: AtomicU64,
     is_known: AtomicBool,
-    owner: OnceLock<Owner>,
+    /// Its lock comes before that of the shares.
+    owner: Mutex<Option<Owner>>,
+    /// The rights of the owner's access token. `None` without such a token.
+    grant: Mutex<Option<Arc<Grant>>>,
     /// The list of the connections by owner, and the number of this connection.
     listed: Option<(Arc<Mutex<Shares>>, u64)>,
     /// Whether the connection was removed from that list.
@@ -78,7 +82,8 @@ impl Activity {
             begun: AtomicU64::new(0),
             used_at: AtomicU64::new(now()),
             is_known: AtomicBool::new(false),
-            owner: OnceLock::new(),
+            owner: Mutex::new(None),
+            grant: Mutex::new(None),
             listed,
             is_unlisted: AtomicBool::new(false),
             has_bad_token: AtomicBool::new(false),
@@ -127,15 +132,31 @@ impl Activity {
         self.unlist();
     }
 
-    /// Records that a request is of this user. The connection belongs to its first user. At the limit, this closes a connection.
-    pub(crate) fn know_as(&self, tenant: &str, user: &str) {
+    /// Records that a request is of this user, and has an access token with `grant`. At the limit, this closes a connection.
+    ///
+    /// The connection passes to this user if it has no other request in progress, or if this token expires later than that of its owner.
+    pub(crate) fn know_as(&self, tenant: &str, user: &str, grant: Option<&Arc<Grant>>) {
         self.0.is_known.store(true, Ordering::Relaxed);
-        if self.0.owner.get().is_none()
-            && let Some((shares, number)) = &self.0.listed
-        {
-            let owner = self.0.owner.get_or_init(|| Owner { tenant: tenant.into(), user: user.into() });
-            shares.lock().assign(*number, owner);
+        let Some((shares, number)) = &self.0.listed else { return };
+        let mut owner = self.0.owner.lock();
+        let is_shared = owner.is_some() && self.0.requests.load(Ordering::Relaxed) > 1;
+        if is_shared && expires_at_ms(grant) <= self.expires_at_ms() {
+            return;
         }
+        *self.0.grant.lock() = grant.cloned();
+        if owner.as_ref().is_some_and(|owner| (&*owner.tenant, &*owner.user) == (tenant, user)) {
+            return;
+        }
+        let new = Owner { tenant: tenant.into(), user: user.into() };
+        match owner.replace(new.clone()) {
+            Some(old) => shares.lock().pass_on(*number, &old, &new),
+            None => shares.lock().assign(*number, &new),
+        }
+    }
+
+    /// The [expiry](expires_at_ms) of the owner's access token.
+    pub(crate) fn expires_at_ms(&self) -> u64 {
+        expires_at_ms(self.0.grant.lock().as_ref())
     }
 
     /// Removes the connection from the list of the connections by owner. Only the first call takes a lock.
@@ -143,8 +164,8 @@ impl Activity {
         if let Some((shares, number)) = &self.0.listed
             && !self.0.is_unlisted.load(Ordering::Relaxed)
         {
-            let mut shares = shares.lock();
-            shares.remove(*number, self.0.owner.get());
+            let owner = self.0.owner.lock();
+            shares.lock().remove(*number, owner.as_ref());
             self.0.is_unlisted.store(true, Ordering::Relaxed);
         }
     }
@@ -204,6 +225,11 @@ impl Drop for ActiveRequest {
         connection.used_at.store(now(), Ordering::Relaxed);
         connection.requests.fetch_sub(1, Ordering::Relaxed);
     }
+}
+
+/// The expiry of an access token in milliseconds since 1970; zero after its withdrawal. Other logins never expire here.
+fn expires_at_ms(grant: Option<&Arc<Grant>>) -> u64 {
+    grant.and_then(|grant| grant.expires_at_ms()).unwrap_or(u64::MAX)
 }
 
 fn now() -> u64 {

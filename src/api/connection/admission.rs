@@ -270,6 +270,9 @@ pub(crate) fn network(address: IpAddr) -> IpAddr {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::atomic::{AtomicBool, Ordering};
+
+    use model::Grant;
     use tokio::task::JoinHandle;
 
     use super::*;
@@ -368,9 +371,9 @@ mod tests {
     /// Opens a connection from an address of its own. It has a request of each of these tenants and users, and one is in progress.
     async fn stream(admission: &Admission, host: usize, owners: &[(&str, &str)]) -> (ActiveRequest, JoinHandle<()>) {
         let (activity, task) = open_with(admission, &format!("10.1.0.{host}"), true).await;
-        let request = activity.begin();
+        let (request, _further) = (activity.begin(), activity.begin());
         for (tenant, user) in owners {
-            activity.know_as(tenant, user);
+            activity.know_as(tenant, user, None);
         }
         tokio::task::yield_now().await;
         (request, task)
@@ -427,7 +430,7 @@ mod tests {
     async fn the_largest_user_of_the_largest_tenant_loses_an_idle_connection_or_its_newest() {
         let admission = Admission::new(16, usize::MAX, None);
         let (resting, rests) = open(&admission, "10.0.0.2").await;
-        resting.know_as("shop", "modest");
+        resting.know_as("shop", "modest", None);
         let mut greedy = Vec::new();
         for host in 0..13 {
             greedy.push(stream(&admission, host, &[("shop", "greedy")]).await);
@@ -470,13 +473,41 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn connections_with_expired_tokens_are_closed_before_the_streams_of_their_tenant() {
+        let admission = Admission::new(16, usize::MAX, None);
+        let is_withdrawn = Arc::new(AtomicBool::new(false));
+        let grant = Arc::new(Grant::everything().until(u64::MAX - 1, Arc::clone(&is_withdrawn)));
+        let mut former = Vec::new();
+        for host in 0..11 {
+            let (activity, task) = open_with(&admission, &format!("10.2.0.{host}"), true).await;
+            let request = activity.begin();
+            activity.know_as("shop", &format!("former {host}"), Some(&grant));
+            former.push((activity, request, task));
+        }
+        // A proxy also uses this connection for another client.
+        let (shared, _request, kept) = former.pop().expect("a connection");
+        let _overlapping = shared.begin();
+        shared.know_as("bank", "teller", None);
+        is_withdrawn.store(true, Ordering::Relaxed);
+        let mut present = Vec::new();
+        for host in 0..4 {
+            present.push(stream(&admission, host, &[("shop", "present")]).await);
+        }
+        assert_eq!(admission.addresses.open.lock().shares.lock().authenticated(), 5);
+        for (.., task) in former {
+            assert!(was_closed(task).await);
+        }
+        assert!(!kept.is_finished() && present.iter().all(|(_, task)| !task.is_finished()));
+    }
+
+    #[tokio::test]
     async fn a_connection_that_ended_does_not_count_for_its_user() {
         let admission = Admission::new(1, 1, None);
         let early = admission.admit(address("10.0.0.1"), false).await.expect("room");
-        early.activity.know_as("user", "user");
+        early.activity.know_as("user", "user", None);
         drop(early);
         let late = admission.admit(address("10.0.0.1"), false).await.expect("room").activity.clone();
-        late.know_as("user", "user");
+        late.know_as("user", "user", None);
         assert_eq!(admission.addresses.open.lock().shares.lock().authenticated(), 0);
     }
 

@@ -8,12 +8,12 @@ pub(crate) mod account;
 pub(crate) mod activity;
 pub(crate) mod admission;
 pub(crate) mod authority;
+mod frame_limit;
 pub(crate) mod head_deadline;
 pub(crate) mod listener;
 pub(crate) mod protocol_sniff;
 pub(crate) mod request_memory;
 pub(crate) mod response_memory;
-mod settings_limit;
 mod shares;
 pub(crate) mod unread_body;
 

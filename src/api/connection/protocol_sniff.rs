@@ -3,26 +3,32 @@
 //! hyper's own detection has no deadline, so a client could occupy a connection with a single byte. This code closes a
 //! connection that sends nothing, or only a part of HTTP/2's preface. hyper then reads the same bytes again. On a TLS
 //! port, plain HTTP gets an explanation. Later request heads over HTTP/1 have a deadline too (`head_deadline.rs`).
+//!
+//! The HTTP libraries parse as long as bytes arrive, also if the bytes complete no request. So the reads yield to other tasks.
 
 use std::io;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::task::{Context, Poll, ready};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf};
 use tokio::net::TcpStream;
+use tokio::task::yield_now;
 use tokio::time::timeout;
 
 use crate::connection::activity::Activity;
 use crate::connection::authority::Repair;
+use crate::connection::frame_limit::FrameLimit;
 use crate::connection::head_deadline::HeadDeadline;
-use crate::connection::settings_limit::SettingsLimit;
 
 /// The first bytes of every HTTP/2 client.
 const PREFACE: &[u8; 24] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
 /// Size of a read while frames are inspected.
 const READ_BYTES: usize = 4096;
+
+/// Time after which a connection lets other tasks run, although it could read more.
+const TURN: Duration = Duration::from_millis(2);
 
 /// etcd's answer to plain HTTP on a TLS port. Without it, curl would report unintelligible bytes.
 const WITHOUT_TLS: &[u8] = b"HTTP/1.0 400 Bad Request\r\n\r\nClient sent an HTTP request to an HTTPS server.\n";
@@ -36,9 +42,11 @@ pub(crate) struct Opened<S> {
     /// Repair of the authority for HTTP/2, until the client has sent a valid one.
     repair: Option<Box<Repair>>,
     /// Only for HTTP/2.
-    settings_limit: Option<SettingsLimit>,
+    frame_limit: Option<FrameLimit>,
     /// Deadline for request heads over HTTP/1.
     head_deadline: Option<HeadDeadline>,
+    /// Time of the first read since the last one that had to wait.
+    reading_since: Option<Instant>,
     stream: S,
 }
 
@@ -68,8 +76,8 @@ async fn read_head<S: AsyncRead + Unpin>(mut stream: S) -> io::Result<Opened<S>>
         }
     }
     let repair = (head == *PREFACE).then(Box::default);
-    let settings_limit = repair.is_some().then(SettingsLimit::default);
-    Ok(Opened { head, unread: 0..filled, repair, settings_limit, head_deadline: None, stream })
+    let frame_limit = repair.is_some().then(FrameLimit::default);
+    Ok(Opened { head, unread: 0..filled, repair, frame_limit, head_deadline: None, reading_since: None, stream })
 }
 
 /// Answers a client that sends plain HTTP to a TLS port, and leaves other connections untouched. HTTP begins with a
@@ -114,9 +122,15 @@ impl<S: AsyncRead + Unpin> Opened<S> {
 impl<S: AsyncRead + Unpin> AsyncRead for Opened<S> {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         if self.unread.is_empty() {
+            let since = self.reading_since.take();
+            if since.is_some_and(|since| since.elapsed() >= TURN) {
+                // Unlike a plain wake, this lets the runtime poll the sockets of other connections first.
+                ready!(pin!(yield_now()).poll(cx));
+            }
             let before = buf.filled().len();
             let read = self.poll_read_on(cx, buf);
-            if let Some(limit) = &mut self.settings_limit {
+            self.reading_since = read.is_ready().then(|| since.unwrap_or_else(Instant::now));
+            if let Some(limit) = &mut self.frame_limit {
                 // A read that fails must return no bytes.
                 limit.receive(&buf.filled()[before..]).inspect_err(|_| buf.set_filled(before))?;
             }
@@ -200,17 +214,38 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_burst_of_settings_ends_the_connection_wherever_the_bytes_are_cut() {
+    async fn a_burst_of_settings_or_goaways_ends_the_connection_wherever_the_bytes_are_cut() {
         let settings = [0, 0, 6, 4, 0, 0, 0, 0, 0, 0, 4, 0, 0, 1, 0];
+        let goaway = [0, 0, 8, 7, 0, 0, 0, 0, 0, 0x7f, 0xff, 0xff, 0xff, 0, 0, 0, 0];
         // Its payload looks like such a frame.
         let data = [&[0, 0, 15, 0, 0, 0, 0, 0, 1][..], &settings].concat();
-        for (count, is_admitted) in [(16, true), (17, false)] {
-            let text = [&PREFACE[..], &[&settings[..], &data].concat().repeat(count)].concat();
-            for cut in 0..text.len() {
-                let read = read_through(&[&text[..cut], &text[cut..]]).await;
-                assert_eq!(read.is_ok(), is_admitted, "{count} frames, cut at {cut}");
+        for frame in [&settings[..], &goaway] {
+            for (count, is_admitted) in [(16, true), (17, false)] {
+                let text = [&PREFACE[..], &[frame, &data].concat().repeat(count)].concat();
+                for cut in 0..text.len() {
+                    let read = read_through(&[&text[..cut], &text[cut..]]).await;
+                    assert_eq!(read.is_ok(), is_admitted, "{count} frames, cut at {cut}");
+                }
             }
         }
+    }
+
+    #[tokio::test]
+    async fn endless_bytes_let_other_tasks_run() {
+        // This stream is always ready, and does not use up the budget of its task.
+        let zeros = tokio::task::unconstrained(async {
+            let mut opened = open(tokio::io::repeat(b'0'), DEADLINE, Activity::default()).await.expect("a connection");
+            let other = tokio::spawn(async {});
+            for _ in 0..1000 {
+                opened.read_exact(&mut [0; 64]).await.expect("bytes");
+                if other.is_finished() {
+                    return true;
+                }
+                std::thread::sleep(TURN);
+            }
+            false
+        });
+        assert!(zeros.await);
     }
 
     #[tokio::test]

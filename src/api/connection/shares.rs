@@ -4,12 +4,15 @@
 //!
 //! A client can get tokens for many subjects, and sometimes for many [tenants](model::Identity::tenant). So a small tenant
 //! loses no busy connection of its share. Instead, the new connection stays among the anonymous ones until a place is free.
+//!
+//! Connections whose access tokens have expired are closed before all others. Their clients may no longer belong to the tenant.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Arc, LazyLock};
-use std::time::Duration;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use governor::{DefaultDirectRateLimiter, Quota, RateLimiter};
+use tokio::time::Instant;
 
 use crate::connection::activity::{Activity, Priority};
 
@@ -19,6 +22,9 @@ const LOOKED_AT_MAX: usize = 64;
 
 /// Number of equal parts of the limit. A tenant within one part keeps its connections with requests in progress.
 const GUARANTEED_PARTS: usize = 32;
+
+/// Shortest time between two searches for expired connections. A search visits all connections.
+const SEARCH_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Shortest time between two warnings, so that a client that keeps opening connections does not fill the log.
 const WARNING_INTERVAL: Duration = Duration::from_secs(10);
@@ -30,7 +36,12 @@ pub(crate) fn may_warn() -> bool {
     WARNINGS.check().is_ok()
 }
 
-/// The client of the first authenticated request of a connection.
+/// The name of the user or the subject in the name of a [client](model::Identity::client), for the log.
+fn name_in(client: &str) -> &str {
+    client.strip_prefix('\0').or_else(|| Some(client.split_once(':')?.1)).unwrap_or(client)
+}
+
+/// The client to which a connection belongs.
 #[derive(Clone, Debug)]
 pub(crate) struct Owner {
     pub(crate) tenant: Arc<str>,
@@ -54,6 +65,8 @@ pub(crate) struct Shares {
     waiting: BTreeMap<u64, Owner>,
     tenants: Ranking<Ranking<Connections>>,
     authenticated_max: usize,
+    /// Time of the last search for expired connections.
+    searched_at: Option<Instant>,
 }
 
 /// A set of connections.
@@ -110,6 +123,9 @@ impl Shares {
     pub(crate) fn assign(&mut self, number: u64, owner: &Owner) {
         let Some(activity) = self.anonymous.remove(&number) else { return };
         self.change(owner, |connections| connections.by_number.insert(number, activity));
+        if self.tenants.size > self.authenticated_max {
+            self.close_expired();
+        }
         if self.tenants.size <= self.authenticated_max {
             return;
         }
@@ -120,10 +136,37 @@ impl Shares {
             return;
         };
         if may_warn() {
-            tracing::warn!(
-                user = user.trim_start_matches('\0'),
-                "connection limit reached: closed a connection of this user"
-            );
+            tracing::warn!(user = name_in(&user), "connection limit reached: closed a connection of this user");
+        }
+    }
+
+    /// Moves a connection to another owner. Does nothing if the connection was removed.
+    pub(crate) fn pass_on(&mut self, number: u64, old: &Owner, new: &Owner) {
+        if let Some(activity) = self.change(old, |connections| connections.by_number.remove(&number)) {
+            self.change(new, |connections| connections.by_number.insert(number, activity));
+        } else if let Some(owner) = self.waiting.get_mut(&number) {
+            *owner = new.clone();
+        }
+    }
+
+    /// Closes all connections whose access tokens have expired, unless the last search was a moment ago.
+    fn close_expired(&mut self) {
+        if self.searched_at.is_some_and(|at| at.elapsed() < SEARCH_INTERVAL) {
+            return;
+        }
+        self.searched_at = Some(Instant::now());
+        let now_ms = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
+        let mut expired = Vec::new();
+        for (tenant, users) in &self.tenants.groups {
+            for (user, connections) in &users.groups {
+                let numbers =
+                    connections.by_number.iter().filter(|(_, activity)| u128::from(activity.expires_at_ms()) <= now_ms);
+                let owner = || Owner { tenant: Arc::clone(tenant), user: Arc::clone(user) };
+                expired.extend(numbers.map(|(number, _)| (*number, owner())));
+            }
+        }
+        for (number, owner) in expired {
+            self.change(&owner, |connections| connections.by_number.remove(&number).inspect(Activity::close));
         }
     }
 

@@ -149,7 +149,7 @@ impl ServiceContext {
         // On the heap, because the future of each call would have to hold this large one.
         let caller = Box::pin(self.identify(&Credentials::of_call(metadata, extensions))).await.map_err(status)?.0;
         Trail::identify(extensions, &caller.user);
-        if extensions.get::<NeverRefused>().is_none() && !self.shared.user_rates.has_one_more(&caller.owner()) {
+        if extensions.get::<NeverRefused>().is_none() && !self.shared.user_rates.has_one_more(&caller.client()) {
             return Err(too_many_requests());
         }
         let auth = self.handle().auth();

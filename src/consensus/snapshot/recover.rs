@@ -113,6 +113,7 @@ impl RecoveredState {
         let note = Proposal {
             id: 0,
             proposed_at_ms: time_ms,
+            has_turn: false,
             identity: Identity::cluster(),
             command: Command::Cluster(ClusterNote::Succession(succession)),
         };

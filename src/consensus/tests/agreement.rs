@@ -30,8 +30,9 @@ async fn every_member_takes_writes_and_linearizable_reads() {
 async fn a_leader_logs_nothing_that_members_cannot_carry_out_or_may_not_ask_for() {
     let cluster = Cluster::calm(&[1, 2, 3]).await;
     let follower = cluster.follower().await;
-    let of_the_cluster =
-        |command| Proposal { id: 7, proposed_at_ms: 0, identity: Identity::cluster(), command }.encode();
+    let of_the_cluster = |command| {
+        Proposal { id: 7, proposed_at_ms: 0, has_turn: false, identity: Identity::cluster(), command }.encode()
+    };
     for payload in [
         vec![1; 36].into(),
         of_the_cluster(Command::Recipe(vec![255; 8].into())),

@@ -104,7 +104,7 @@ async fn a_leader_with_authentication_refuses_unchecked_keepalives() {
         (3, AuthCommand::Enable),
     ] {
         let (identity, command) = (Identity::default(), Command::Auth(change));
-        let proposal = Proposal { id: number, proposed_at_ms: 0, identity, command };
+        let proposal = Proposal { id: number, proposed_at_ms: 0, has_turn: false, identity, command };
         handle.propose(proposal.encode(), soon()).await.unwrap().reply.result.unwrap();
     }
     let renewals = [Some(10), None, Some(20)]

@@ -112,6 +112,7 @@ async fn a_revocation_is_taken_when_proposals_are_full() {
     let revoke = model::Proposal {
         id: 1 << 40,
         proposed_at_ms: 0,
+        has_turn: false,
         identity: model::Identity::default(),
         command: model::Command::LeaseRevoke { id: model::LeaseId::new(6) },
     };

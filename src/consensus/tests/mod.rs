@@ -192,7 +192,7 @@ pub(crate) fn put(key: &str, value: &str) -> Bytes {
     // Proposals of one member must not share an id.
     static ID: AtomicU64 = AtomicU64::new(1);
     let id = ID.fetch_add(1, Ordering::Relaxed);
-    Proposal { id, proposed_at_ms: 0, identity, command: Command::Put(put) }.encode()
+    Proposal { id, proposed_at_ms: 0, has_turn: false, identity, command: Command::Put(put) }.encode()
 }
 
 /// A deadline that only a hanging test reaches.

@@ -98,8 +98,8 @@ impl Jwt {
     }
 
     /// Returns the user of a token that is in the cache.
-    pub(crate) fn cached_user(&self, token: &str) -> Option<String> {
-        Some(self.verified.identity(token, jwt::get_current_timestamp())?.user)
+    pub(crate) fn cached_user(&self, token: &str) -> Option<Identity> {
+        self.verified.identity(token, jwt::get_current_timestamp())
     }
 
     /// Returns the user of a token, or `None` if its signature is wrong or it has expired.

@@ -50,16 +50,24 @@ impl AccessControl<'_> {
         if self.revision().is_some_and(|known| known < identity.auth_revision) && !self.catch_up().await {
             return Err(Rejection::InvalidAuthToken);
         }
-        Ok(identity)
+        Ok(self.with_tenant(identity))
+    }
+
+    /// Names the tenant of a user. The name changes with the password, and when a new user takes the user's name. So the requests and the
+    /// connections of earlier logins use up no limit of the present ones.
+    fn with_tenant(self, identity: Identity) -> Identity {
+        let since = self.current().logins_since(&identity.user).filter(|since| *since <= identity.auth_revision);
+        Identity { user_tenant: Some(format!("{}:{}", since.unwrap_or_default(), identity.user)), ..identity }
     }
 
     /// The user of a token that this member already knows. Does not wait and verifies no signature. Use it for limits, never to grant access.
     #[must_use]
-    pub fn cached_user(self, token: &str) -> Option<String> {
-        match &self.handle.inner().authentication.tokens {
+    pub fn cached_user(self, token: &str) -> Option<Identity> {
+        let identity = match &self.handle.inner().authentication.tokens {
             Tokens::Jwt(jwt) => jwt.cached_user(token),
             Tokens::Simple(tokens) => tokens.cached_user(token),
-        }
+        };
+        identity.map(|identity| self.with_tenant(identity))
     }
 
     /// Runs a check of the local state. If the check refuses a user, this member catches up and runs it once more, because another member may
@@ -120,7 +128,11 @@ impl AccessControl<'_> {
     #[must_use]
     pub fn identify_certificate(self, common_name: &str) -> Identity {
         let auth = self.current();
-        if auth.is_enabled() { Identity::of_user(common_name.to_owned(), auth.revision()) } else { Identity::default() }
+        if auth.is_enabled() {
+            self.with_tenant(Identity::of_user(common_name.to_owned(), auth.revision()))
+        } else {
+            Identity::default()
+        }
     }
 
     /// Whether authentication is on, as of the last applied entry.

@@ -7,7 +7,7 @@ use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use model::{AppliedBatch, AuthChange, LogIndex, TokenDigest};
+use model::{AppliedBatch, AuthChange, Identity, LogIndex, TokenDigest};
 use parking_lot::RwLock;
 use rand::Rng;
 use sha2::{Digest, Sha256};
@@ -136,9 +136,11 @@ impl SimpleTokens {
     }
 
     /// Returns the user of a token that is in the table. Does not wait, and does not count as a use.
-    pub(crate) fn cached_user(&self, token: &str) -> Option<String> {
+    pub(crate) fn cached_user(&self, token: &str) -> Option<Identity> {
         let digest = digest(token.split_once('.').filter(|(letters, _)| letters.len() == LETTERS)?.0);
-        self.table.read().tokens.get(&digest).filter(|granted| self.lives(granted)).map(|granted| granted.user.clone())
+        let table = self.table.read();
+        let granted = table.tokens.get(&digest).filter(|granted| self.lives(granted))?;
+        Some(Identity::of_user(granted.user.clone(), granted.auth_revision))
     }
 
     async fn reached(&self, index: u64) {

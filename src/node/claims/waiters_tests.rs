@@ -41,7 +41,8 @@ impl Rig {
     fn apply(&mut self, command: Command) -> Arc<AppliedBatch> {
         let log_id = LogId { term: Term::new(1), index: LogIndex::new(self.next) };
         self.next += 1;
-        let proposal = Proposal { id: self.next, proposed_at_ms: 0, identity: Identity::default(), command };
+        let proposal =
+            Proposal { id: self.next, proposed_at_ms: 0, has_turn: false, identity: Identity::default(), command };
         let entry = state::Entry { log_id, payload: Payload::Command(proposal.encode()) };
         Arc::new(self.machine.apply(vec![entry]).unwrap().batch)
     }

@@ -335,7 +335,7 @@ impl Timers {
         for (end, key) in by_wall_clock.chain(by_instant) {
             self.waiting.insert(namespace(&key), (end, key.clone()));
         }
-        let keys: Vec<Bytes> = from_fn(|| self.waiting.pop()).take(DUE_MAX).map(|(_, (_, key))| key).collect();
+        let keys: Vec<Bytes> = from_fn(|| self.waiting.pop()).take(DUE_MAX).map(|(_, key)| key).collect();
         let take = |key| {
             let (due, pause) = self.remove(&key)?;
             self.insert(key, End::At(now + pause), due.clone(), pause);

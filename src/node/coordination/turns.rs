@@ -35,8 +35,8 @@ impl<T: Ord> Turns<T> {
         }
     }
 
-    /// Gives the turn to the next owner. Returns the owner and its first item.
-    pub(crate) fn pop(&mut self) -> Option<(Bytes, T)> {
+    /// Gives the turn to the next owner. Returns its first item.
+    pub(crate) fn pop(&mut self) -> Option<T> {
         let later = self.by_owner.range::<Bytes, _>((Bound::Excluded(&self.last), Bound::Unbounded));
         self.last = later.chain(&self.by_owner).next()?.0.clone();
         let items = self.by_owner.get_mut(&self.last)?;
@@ -44,6 +44,6 @@ impl<T: Ord> Turns<T> {
         if items.is_empty() {
             self.by_owner.remove(&self.last);
         }
-        Some((self.last.clone(), item))
+        Some(item)
     }
 }

@@ -17,6 +17,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use bytes::Bytes;
 use consensus::{KeepaliveResult, Leadership, LeaseAuthority, LeaseLife, NotLeading, send_to_shared};
 use futures::future::BoxFuture;
 use model::{AppliedBatch, Command, LeaseChange, LeaseId, LogIndex, Rejection, Term};
@@ -223,6 +224,12 @@ impl Keeper {
         let applied = self.context.reader.applied().map(|applied| applied.index);
         self.facts.known(applied);
         let facts: Vec<_> = self.context.reader.leases();
+        // A missed batch may have granted a new lease with the id of an earlier one.
+        for (id, ..) in &facts {
+            if self.context.reader.lease_granted_at(*id).is_some_and(|at| at > self.told) {
+                self.forget(*id);
+            }
+        }
         for id in self.table.reconcile(&facts, Instant::now()) {
             self.forget(id);
         }
@@ -348,26 +355,34 @@ impl Keeper {
     }
 
     fn revoke_due(&mut self) {
-        let Some(term) = *self.leading.borrow() else { return };
+        if self.leading.borrow().is_none() {
+            return;
+        }
         self.table.queue_due(Instant::now(), owners(&self.context.reader));
         self.revocations.resume(Instant::now());
         while self.revocations.has_room() {
-            let Some((owner, id)) = self.table.next_expired() else { return };
-            let proposer = Arc::clone(&self.context.proposer);
-            let expire = Command::LeaseExpire {
-                id,
-                stay: proposer.ids().lease(),
-                owner: String::from_utf8_lossy(&owner).into(),
-            };
-            let revoke = async move { proposer.propose_as_leader(term, expire).await.map(drop) };
-            let weight = size_of_end(&self.context.reader, id);
-            if weight >= LONG {
-                self.revocations.add_long(&owner, id, revoke, wait_for_flush(self.context.reader.clone()));
-            } else if weight > DataSize::SMALL_LEASE_WEIGHT_MAX {
-                self.revocations.add_medium(&owner, id, weight, revoke);
-            } else {
-                self.revocations.add_short(id, revoke);
-            }
+            let Some(id) = self.table.next_expired() else { return };
+            self.revoke(id, size_of_end(&self.context.reader, id));
+        }
+    }
+
+    /// Adds the revocation of an expired lease to the line for its `weight`.
+    fn revoke(&mut self, id: LeaseId, weight: i64) {
+        let (Some(term), reader) = (*self.leading.borrow(), &self.context.reader) else { return };
+        let owner = owners(reader)(id);
+        // The state may be ahead of the table, and have a new lease with this id. Its batch then replaces the expired lease.
+        if reader.lease_granted_at(id).is_some_and(|at| at > self.told) {
+            return self.table.retry_at(id, Instant::now() + RETRY_AFTER);
+        }
+        let (proposer, line) = (Arc::clone(&self.context.proposer), Bytes::from(owner.clone()));
+        let expire = Command::LeaseExpire { id, stay: proposer.ids().lease(), owner };
+        let revoke = async move { proposer.propose_in_term(term, expire, weight >= LONG).await.map(drop) };
+        if weight >= LONG {
+            self.revocations.add_long(&line, id, revoke, wait_for_flush(reader.clone()));
+        } else if weight > DataSize::SMALL_LEASE_WEIGHT_MAX {
+            self.revocations.add_medium(&line, id, weight, revoke);
+        } else {
+            self.revocations.add_short(id, revoke);
         }
     }
 
@@ -375,6 +390,8 @@ impl Keeper {
         match result {
             // The batch of the revocation removes the lease from the table.
             Ok(()) => drop(self.context.metrics.leases_expired.fetch_add(1, Ordering::Relaxed)),
+            Err(Error::Rejected(Rejection::NeedsTurn)) if self.table.is_ending(id) => self.revoke(id, LONG),
+            Err(Error::Rejected(Rejection::NeedsTurn)) => {}
             // The owner was deleted meanwhile, or a new lease has this id.
             Err(Error::Rejected(Rejection::LeaseNotFound)) if self.context.reader.has_lease(id) => {
                 self.table.retry_at(id, Instant::now() + RETRY_AFTER);

@@ -119,3 +119,36 @@ async fn a_request_reaches_no_lease_that_took_the_id_after_its_check() {
     drop(handle);
     node.stop().await.unwrap();
 }
+
+/// The estimate of these ends is short, so the state machine refuses their first proposals.
+#[tokio::test]
+async fn a_lease_whose_end_needs_a_turn_expires_and_can_be_revoked() {
+    let directory = tempfile::tempdir().unwrap();
+    let node = testing::start(directory.path().join("a")).await;
+    let (handle, root) = (node.handle(), Identity::default);
+    let put = async |name: &str, bytes, lease| {
+        let (key, value) = (format!("/a/priority-elections/e/{name}").into(), vec![0; bytes].into());
+        handle.put(root(), PutRequest { key, value, lease, ..PutRequest::default() }).await.unwrap();
+    };
+    for name in ["candidates/x", "candidates/y", "candidates/z"] {
+        put(name, 1 << 20, LeaseId::NONE).await;
+    }
+    let leader = async || {
+        let lease = handle.leases().grant(root(), LeaseId::NONE, 3600).await.unwrap().1;
+        put("leader", 0, lease).await;
+        lease
+    };
+    let (lease, before) = (leader().await, handle.leases().applied());
+    handle.leases().revoke(root(), lease).await.unwrap();
+    assert!(handle.leases().applied().get() >= before.get() + 2, "two proposals");
+
+    let lease = leader().await;
+    handle.leases().change_ttl(root(), lease, 1).await.unwrap();
+    let deadline = Instant::now() + Duration::from_secs(60);
+    while handle.leases().exists(lease) {
+        assert!(Instant::now() < deadline, "the lease shall expire");
+        sleep(Duration::from_millis(5)).await;
+    }
+    drop(handle);
+    node.stop().await.unwrap();
+}

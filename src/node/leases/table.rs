@@ -15,7 +15,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use bytes::Bytes;
 use consensus::LeaseLife;
 use model::LeaseId;
 use tokio::time::Instant;
@@ -104,6 +103,11 @@ impl LeaseTable {
 
     pub(crate) fn contains(&self, id: LeaseId) -> bool {
         self.leases.contains_key(&id)
+    }
+
+    /// Whether a lease has expired, and is not revoked yet.
+    pub(crate) fn is_ending(&self, id: LeaseId) -> bool {
+        self.leases.get(&id).is_some_and(|lease| lease.ending)
     }
 
     /// Removes a lease. Returns whether it was in the table.
@@ -215,13 +219,13 @@ impl LeaseTable {
         }
     }
 
-    /// Takes a queued lease of the next owner. Returns the owner and the lease.
-    pub(crate) fn next_expired(&mut self) -> Option<(Bytes, LeaseId)> {
+    /// Takes a queued lease of the next owner.
+    pub(crate) fn next_expired(&mut self) -> Option<LeaseId> {
         loop {
-            let (owner, (_, id)) = self.expired.pop()?;
+            let (_, id) = self.expired.pop()?;
             // A client may have revoked the lease, and a new lease may have its id.
-            if self.leases.get(&id).is_some_and(|lease| lease.ending) {
-                return Some((owner, id));
+            if self.is_ending(id) {
+                return Some(id);
             }
         }
     }
@@ -237,7 +241,7 @@ impl LeaseTable {
 
     /// Makes a lease due again at `at`, because its revocation failed. Does nothing if it has ended, also if a new lease has its id.
     pub(crate) fn retry_at(&mut self, id: LeaseId, at: Instant) {
-        if self.leading && self.leases.get(&id).is_some_and(|lease| lease.ending) {
+        if self.leading && self.is_ending(id) {
             self.set_deadline(id, Some(at));
         }
     }

@@ -268,7 +268,7 @@ fn owners_take_turns_with_their_expired_leases() {
     while table.next_deadline().is_some() {
         table.queue_due(after(start, 3), owner_of);
     }
-    let taken = [(); 3].map(|()| table.next_expired().unwrap().1);
+    let taken = [(); 3].map(|()| table.next_expired().unwrap());
     assert_eq!(taken, [id(1), id(-1), id(2)]);
     table.demote(after(start, 3));
     assert_eq!(table.next_expired(), None);

@@ -11,6 +11,7 @@ use issuers::Refusal;
 
 use crate::problem::documents::RequiredScope;
 use crate::problem::{Kind, Problem};
+use crate::request::body::until_expiry;
 use crate::request::caller::callers_of;
 use crate::state::Rest;
 
@@ -33,6 +34,8 @@ where
     let route = request.extensions().get::<MatchedPath>().cloned();
     if let Some(token_grant) = &token_grant {
         request.extensions_mut().insert(Arc::clone(token_grant));
+        let (handle, token_grant) = (rest.handle.clone(), Arc::clone(token_grant));
+        request = request.map(|body| until_expiry(body, move || handle.auth().has_expired(&token_grant.identity)));
     }
     let mut response = next(request).await;
     let problem = response.extensions_mut().get_mut::<Problem>();

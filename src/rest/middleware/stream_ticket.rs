@@ -83,7 +83,7 @@ pub(crate) async fn issue(
     }
     // A copy: the header would keep the memory of the whole request.
     let authorization = headers.get(AUTHORIZATION).and_then(|token| HeaderValue::from_bytes(token.as_bytes()).ok());
-    let ticket = rest.tickets.issue((caller.tenant(), &caller.user), stream.clone(), authorization)?;
+    let ticket = rest.tickets.issue((caller.tenant(), &caller.client()), stream.clone(), authorization)?;
     let joint = if stream.contains('?') { '&' } else { '?' };
     let url = format!("{stream}{joint}ticket={ticket}");
     Ok(reply(StatusCode::CREATED, rest.handle.revision(), [], &IssuedTicket { url, expires_in: LIFE.into() }))

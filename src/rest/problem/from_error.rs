@@ -119,7 +119,7 @@ const fn kind_of_rejection(rejection: Rejection) -> Kind {
         Rejection::LeaseExists => Kind::SessionConflict,
         Rejection::ClaimNotHeld { .. } => Kind::FencingTokenStale,
         Rejection::QuotaExceeded { .. } => Kind::QuotaExceeded,
-        Rejection::TooManyLeases => Kind::TooManyRequests,
+        Rejection::TooManyLeases | Rejection::NeedsTurn => Kind::TooManyRequests,
     }
 }
 

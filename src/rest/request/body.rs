@@ -1,6 +1,10 @@
 //! Bodies of requests, bounded in size and in time.
 
+use std::error::Error;
+use std::iter::successors;
+use std::pin::Pin;
 use std::sync::Arc;
+use std::task::{Context, Poll, ready};
 
 use api::{ARRIVAL_DEADLINE, Pace, RequestMemoryExceeded, convert, whole_body};
 use axum::body::{Body, HttpBody};
@@ -8,7 +12,9 @@ use axum::extract::{FromRequest, Request};
 use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderMap, HeaderValue};
 use bytes::Bytes;
+use http_body::{Frame, SizeHint};
 use http_body_util::LengthLimitError;
+use model::Rejection;
 use node::wait_for_clients;
 use serde::de::DeserializeOwned;
 use tokio::time::Instant;
@@ -65,11 +71,49 @@ pub(crate) async fn read(body: Body, bytes_max: usize, too_large: Kind) -> Resul
         Ok(Err(error)) if RequestMemoryExceeded::is_cause_of(&*error) => {
             Err(rate_limit::refusal(&RequestMemoryExceeded.to_string()))
         }
+        Ok(Err(error)) if is_late(&*error) => Err(Problem::of_read(Rejection::InvalidAuthToken)),
         Ok(Err(error)) => Err(Problem::invalid(format!("the body could not be read: {error}"))),
         Err(_) => {
             let detail = format!("the body did not arrive within {} seconds", ARRIVAL_DEADLINE.as_secs());
             Err(Problem::new(Kind::RequestTimeout, detail))
         }
+    }
+}
+
+/// Makes a body fail if a part of it arrives after its access token has expired or was withdrawn. The member checks the token when the head of
+/// the request arrives, and the client can send the body much later.
+pub(crate) fn until_expiry(body: Body, has_expired: impl Fn() -> bool + Send + Unpin + 'static) -> Body {
+    if body.is_end_stream() { body } else { Body::new(UntilExpiry { body, has_expired }) }
+}
+
+/// Whether [`until_expiry`] has caused the error of a body.
+fn is_late(error: &(dyn Error + 'static)) -> bool {
+    successors(Some(error), |error| (*error).source()).any(<dyn Error>::is::<Rejection>)
+}
+
+struct UntilExpiry<F> {
+    body: Body,
+    has_expired: F,
+}
+
+impl<F: Fn() -> bool + Unpin> HttpBody for UntilExpiry<F> {
+    type Data = Bytes;
+    type Error = axum::Error;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, Self::Error>>> {
+        let frame = ready!(Pin::new(&mut self.body).poll_frame(context));
+        Poll::Ready(if (self.has_expired)() { Some(Err(axum::Error::new(Rejection::InvalidAuthToken))) } else { frame })
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        HttpBody::size_hint(&self.body)
     }
 }
 
@@ -125,6 +169,17 @@ mod tests {
         assert_eq!(sample("application/json", r#"{"number":7}"#).await.unwrap(), 7);
         assert_eq!(sample("Application/JSON; charset=utf-8", r#"{"number":7}"#).await.unwrap(), 7);
         assert_eq!(sample("text/plain", "").await.unwrap(), 0, "no body has no type");
+    }
+
+    #[tokio::test]
+    async fn a_body_must_end_before_its_token_does() {
+        // The member asks after the data, and after the end of the body.
+        for (valid_checks, expected) in [(0, Err(Kind::Unauthenticated)), (1, Err(Kind::Unauthenticated)), (2, Ok(7))] {
+            let checks = std::cell::Cell::new(0);
+            let body = Body::from_stream(futures::stream::iter([Ok::<_, Rejection>(r#"{"number":7}"#)]));
+            let body = until_expiry(body, move || checks.replace(checks.get() + 1) >= valid_checks);
+            assert_eq!(sample("application/json", body).await.map_err(|problem| problem.kind()), expected);
+        }
     }
 
     #[tokio::test]

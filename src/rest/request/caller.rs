@@ -116,7 +116,7 @@ impl FromRequestParts<Rest> for Caller {
         };
         Trail::identify(&parts.extensions, &identity.user);
         if !rate_limit::is_never_refused(&parts.method, parts.uri.path())
-            && !rest.user_rates.has_one_more(&identity.owner())
+            && !rest.user_rates.has_one_more(&identity.client())
         {
             return Err(rate_limit::refusal("too many requests of this user in a second"));
         }

@@ -75,7 +75,7 @@ impl Machine {
         if let Err(rejection) = permitted.and_then(|()| self.alarms.check(&proposal.command)) {
             return Ok(Err(rejection));
         }
-        (group.now_ms, group.guards_cost) = (proposal.proposed_at_ms, 0);
+        (group.now_ms, group.guards_cost, group.has_turn) = (proposal.proposed_at_ms, 0, proposal.has_turn);
         let result = work_if_long(self.may_take_long(&proposal.command), self.long_work, || {
             self.carry_out(group, (log_id, &proposal.identity), proposal.command)
         });
@@ -220,6 +220,9 @@ impl Machine {
     ) -> Result<(Outcome, Written), ReadError> {
         let budget = if rights.is_all() { Budget::unlimited() } else { Budget::limited(group.guards_cost) };
         let mut batch = WriteBatch::new(&group.view, &self.shared.leases).proposed_at(group.now_ms).within(budget);
+        if !group.has_turn {
+            batch.end_lines_left.set(expiry::SHORT_END_WEIGHT);
+        }
         let outcome = command(&mut batch, &mut self.queues)?;
         expiry::end_without_key(&mut batch, &mut self.queues, identity, rights)?;
         let written = batch.finish();
@@ -390,6 +393,9 @@ impl Machine {
         part: impl FnOnce(&mut WriteBatch<'_>, &mut Queues, &BTreeSet<Bytes>) -> Result<(), ReadError>,
     ) -> Result<Outcome, ReadError> {
         let keys = self.shared.leases.read().keys(id).ok_or(Rejection::LeaseNotFound)?;
+        if !group.has_turn && self.shared.leases.read().size(id).weight() > expiry::SHORT_END_WEIGHT {
+            return Err(Rejection::NeedsTurn.into());
+        }
         let cluster = Caller { identity: &Identity::cluster(), rights: Rights::all() };
         let (outcome, written) = self.write(group, cluster, |batch, queues| {
             batch.end_lease(id);

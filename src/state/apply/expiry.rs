@@ -13,7 +13,7 @@ use model::{Identity, KeyRange, KeyValue, LeaseId, PutRequest, Rejection, Rights
 use recipes::{ClaimRecord, LockDelay, ResourceKind, contender_key, sync};
 
 use crate::apply::budget::{COMMAND_COST_MAX, DELETE_COST, LINE_COST};
-use crate::apply::queues::{LINE_WEIGHT_MAX, Queues, scan_weight};
+use crate::apply::queues::{LINE_WEIGHT_MAX, Line, Queues, scan_weight};
 use crate::apply::write_batch::WriteBatch;
 use crate::read::lookup;
 use crate::read::range::COST_MAX;
@@ -40,6 +40,12 @@ const ENDED_LEASE_KEYS: usize = 4;
 
 /// [Weight](DataSize::weight) of the lines that the end of a lease examines, from which they make that end long.
 const LONG_LINES_WEIGHT: i64 = LINE_WEIGHT_MAX / 25;
+
+/// Maximum [weight](DataSize::weight) of a lease that a command without a [turn](model::Proposal::has_turn) revokes. The lines that such a
+/// command examines for the ends of leases have the same limit.
+///
+/// A member estimates both before it proposes the command. But a single write can lengthen the ends of all leases that wait behind it.
+pub(crate) const SHORT_END_WEIGHT: i64 = LINE_WEIGHT_MAX / 200;
 
 /// Maximum [weight](DataSize::weight) of an expired session and all lines that its end examines.
 const EXAMINED_WEIGHT_MAX: i64 = LINE_WEIGHT_MAX / 4;
@@ -148,15 +154,11 @@ fn succession<'k>(
     queues: &mut Queues,
     keys: impl IntoIterator<Item = &'k Bytes>,
     weight_left: &mut i64,
-) -> Result<Succession, Fault> {
+) -> Result<Succession, ReadError> {
     let mut succession = Succession::new();
     let elections = keys.into_iter().filter_map(|key| Some((key, sync::candidates_for(key)?)));
     for (leadership, folder) in elections.filter(|(key, _)| !batch.has_written(key)) {
-        let line = match (*weight_left > 0).then(|| queues.get(batch, &folder, *weight_left)) {
-            Some(Ok(line)) => line,
-            Some(Err(ReadError::Rejected(_))) | None => break,
-            Some(Err(ReadError::Fault(fault))) => return Err(fault),
-        };
+        let Some(line) = examine(batch, queues, &folder, *weight_left)? else { break };
         *weight_left -= line.weight + ELECTION_WEIGHT.saturating_mul(1 + (folder.len() / SEARCH_BYTES) as i64);
         // The line has the keys before the command.
         let stays = |lease| {
@@ -169,6 +171,28 @@ fn succession<'k>(
         }
     }
     Ok(succession)
+}
+
+/// Returns a line for the end of a lease, or `None` if the line is heavier than `weight_max`.
+fn examine<'q>(
+    batch: &WriteBatch<'_>,
+    queues: &'q mut Queues,
+    prefix: &Bytes,
+    weight_max: i64,
+) -> Result<Option<&'q Line>, ReadError> {
+    if weight_max <= 0 {
+        return Ok(None);
+    }
+    let left = batch.end_lines_left.get();
+    match queues.get(batch, prefix, weight_max.min(left)) {
+        Ok(line) => {
+            batch.end_lines_left.set(left - line.weight);
+            Ok(Some(line))
+        }
+        Err(ReadError::Rejected(_)) if left < weight_max => Err(Rejection::NeedsTurn.into()),
+        Err(ReadError::Rejected(_)) => Ok(None),
+        Err(fault) => Err(fault),
+    }
 }
 
 /// Deletes a key of an ending lease. A leadership passes to its successor instead, if there is one.
@@ -241,7 +265,7 @@ fn held(
     lease: LeaseId,
     keys: &[KeyValue],
     mut weight_left: i64,
-) -> Result<BTreeSet<Bytes>, Fault> {
+) -> Result<BTreeSet<Bytes>, ReadError> {
     let mut held = BTreeSet::new();
     let claims = keys.iter().filter_map(|KeyValue { key, .. }| Some((key, delay.line_of(key, lease)?)));
     let mut key_bytes = 0;
@@ -250,10 +274,9 @@ fn held(
         key_bytes <= DELAYED_KEY_BYTES_MAX
     });
     for (key, line) in claims.take(DELAYED_LOCKS_MAX) {
-        let (is_held, weight) = match (weight_left > 0).then(|| queues.get(batch, &line, weight_left)) {
-            Some(Ok(line)) => (line.queue.head().is_some_and(|head| head.key == key), line.weight),
-            Some(Err(ReadError::Rejected(_))) | None => (true, weight_left.max(0)),
-            Some(Err(ReadError::Fault(fault))) => return Err(fault),
+        let (is_held, weight) = match examine(batch, queues, &line, weight_left)? {
+            Some(line) => (line.queue.head().is_some_and(|head| head.key == key), line.weight),
+            None => (true, weight_left.max(0)),
         };
         weight_left -= weight + SEARCH_WEIGHT.saturating_mul(1 + (line.len() / SEARCH_BYTES) as i64);
         if is_held {

@@ -73,6 +73,8 @@ pub(super) struct Group {
     pub(super) now_ms: u64,
     /// Cost of the present command's guards. It counts in the command's budget.
     pub(super) guards_cost: usize,
+    /// Whether the present command [has a turn](model::Proposal::has_turn).
+    pub(super) has_turn: bool,
     pub(super) changes: Vec<Change>,
     pub(super) leases: Vec<LeaseChange>,
     pub(super) auth: Vec<AuthChange>,
@@ -207,7 +209,8 @@ impl Machine {
         let mut view = ReadView::at(&self.shared, self.head.revision);
         view.compact_revision = self.head.compact_revision;
         let changes = Vec::with_capacity(entries.len());
-        let mut group = Group { view, now_ms: 0, guards_cost: 0, changes, leases: Vec::new(), auth: Vec::new() };
+        let mut group =
+            Group { view, now_ms: 0, guards_cost: 0, has_turn: false, changes, leases: Vec::new(), auth: Vec::new() };
         let mut replies = Vec::with_capacity(entries.len());
         for Entry { log_id, payload } in entries {
             self.check_order(log_id)?;

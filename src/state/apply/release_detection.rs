@@ -17,7 +17,7 @@ mod tests {
     use super::*;
 
     fn proposal(command: Command) -> bytes::Bytes {
-        Proposal { id: 1, proposed_at_ms: 0, identity: Identity::default(), command }.encode()
+        Proposal { id: 1, proposed_at_ms: 0, has_turn: false, identity: Identity::default(), command }.encode()
     }
 
     #[test]

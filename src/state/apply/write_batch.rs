@@ -56,6 +56,8 @@ pub(crate) struct WriteBatch<'a> {
     /// The cost from which a recipe is refused.
     cost_max: usize,
     budget: Budget,
+    /// [Weight](DataSize::weight) of the lines that the ends of leases may still examine before the command needs a turn.
+    pub(crate) end_lines_left: Cell<i64>,
     granted: Vec<Granted>,
     ended: Vec<LeaseId>,
     /// The same leases, for searches.
@@ -100,6 +102,7 @@ impl<'a> WriteBatch<'a> {
             cost: Cell::new(0),
             cost_max: COST_MAX,
             budget: Budget::unlimited(),
+            end_lines_left: Cell::new(i64::MAX),
             granted: Vec::new(),
             ended: Vec::new(),
             ending: BTreeSet::new(),

@@ -95,10 +95,16 @@ impl Auth {
         self.users.keys().map(String::as_str)
     }
 
+    /// The revision at which a user was added or got its password, if the user exists.
+    #[must_use]
+    pub fn logins_since(&self, user: &str) -> Option<u64> {
+        self.user(user).map(|user| user.since)
+    }
+
     /// Whether a login at this revision is younger than the user and its password.
     #[must_use]
     pub fn is_login_current(&self, user: &str, auth_revision: u64) -> bool {
-        self.user(user).is_some_and(|user| user.since <= auth_revision)
+        self.logins_since(user).is_some_and(|since| since <= auth_revision)
     }
 
     /// The revision at which the user of an identity was added; zero if the identity is no user.

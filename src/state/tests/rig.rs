@@ -119,6 +119,15 @@ impl Rig {
         self.machine().apply(vec![entry]).unwrap().replies.remove(0)
     }
 
+    /// Applies one command without a turn, in a group of its own. All other commands have a turn.
+    pub(super) fn reply_without_turn(&mut self, command: Command) -> Reply {
+        let id = self.log.len() as u64;
+        let proposal = Proposal { id, proposed_at_ms: 0, identity: Identity::default(), command, has_turn: false };
+        let entry = Entry { log_id: log_id(id), payload: Payload::Command(proposal.encode()) };
+        self.log.push(entry.clone());
+        self.machine().apply(vec![entry]).unwrap().replies.remove(0)
+    }
+
     pub(super) fn ok(&mut self, command: Command) -> Outcome {
         self.reply(command).result.unwrap()
     }
@@ -209,7 +218,7 @@ pub(super) fn entry(index: u64, command: Command) -> Entry {
 }
 
 pub(super) fn entry_of(index: u64, identity: Identity, command: Command) -> Entry {
-    let proposal = Proposal { id: index, proposed_at_ms: 0, identity, command };
+    let proposal = Proposal { id: index, proposed_at_ms: 0, has_turn: true, identity, command };
     Entry { log_id: log_id(index), payload: Payload::Command(proposal.encode()) }
 }
 

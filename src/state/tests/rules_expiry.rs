@@ -8,6 +8,7 @@ use recipes::sync::{Candidate, Nominate};
 use recipes::{Claim, ClaimOutcome, ClaimStatus, Enqueue, OpenSession, Place, Session, SessionRecord};
 
 use super::rig::{Rig, delete, grant, lock, put, put_leased, put_request, revoke};
+use crate::apply::expiry::SHORT_END_WEIGHT;
 use crate::apply::queues::LINE_WEIGHT_MAX;
 use crate::{DataSize, Outcome};
 
@@ -333,6 +334,33 @@ fn the_end_of_a_session_examines_the_lines_of_its_leaderships_and_of_its_delayed
     }
     assert_eq!([1, 2, 3].map(|lease| rig.reader().lines_per_mille_of_end(id(lease))), [1000, 0, 1000]);
     assert!(rig.reader().lines_per_mille_of_end(id(4)) < 100);
+}
+
+#[test]
+fn the_end_of_a_lease_with_many_keys_or_long_lines_needs_a_turn_whether_or_not_they_are_in_memory() {
+    for is_restarted in [false, true] {
+        let mut rig = Rig::in_memory();
+        rig.apply([open(1, DELAYED), open(2, "{}"), open(3, DELAYED), open(4, DELAYED)]);
+        rig.apply([claim(1, &["x"]), nominate(2, "e", 0), claim(3, &["y"]), claim(3, &["z"]), claim(4, &["w"])]);
+        crowd(&mut rig, "x", SHORT_END_WEIGHT);
+        crowd(&mut rig, "y", SHORT_END_WEIGHT / 2);
+        crowd(&mut rig, "z", SHORT_END_WEIGHT / 2);
+        crowd(&mut rig, "w", SHORT_END_WEIGHT - 1);
+        rig.apply(
+            (0..SHORT_END_WEIGHT).map(|number| put(&format!("/a/priority-elections/e/candidates/x{number}"), "")),
+        );
+        rig.ok(grant(5));
+        rig.apply((0..=SHORT_END_WEIGHT).map(|number| put_leased(&number.to_string(), 5)));
+        if is_restarted {
+            rig.flush();
+            rig.restart();
+        }
+        for end in [expire(1, 91), revoke(2), expire(3, 93), expire(5, 95)] {
+            assert_eq!(rig.reply_without_turn(end.clone()).result, Err(Rejection::NeedsTurn), "{end:?}");
+            assert_eq!(rig.ok(end), Outcome::LeaseRevoked);
+        }
+        assert_eq!(rig.reply_without_turn(expire(4, 94)).result, Ok(Outcome::LeaseRevoked));
+    }
 }
 
 #[test]

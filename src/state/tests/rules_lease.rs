@@ -237,7 +237,8 @@ fn a_member_knows_since_when_a_lock_is_held_until_it_restarts() {
     rig.apply([acquire(1), acquire(2)]);
     let next = rig.reader().revision();
     let index = rig.machine().applied().0.unwrap().index.get() + 1;
-    let proposal = Proposal { id: 1, proposed_at_ms: 7_000, identity: Identity::default(), command: release(1) };
+    let proposal =
+        Proposal { id: 1, proposed_at_ms: 7_000, has_turn: false, identity: Identity::default(), command: release(1) };
     let entry = Entry { log_id: log_id(index), payload: Payload::Command(proposal.encode()) };
     rig.machine().apply(vec![entry]).unwrap();
     assert_eq!(rig.reader().first_since(b"lock/", next), Some(7_000));

@@ -30,7 +30,7 @@ fn a_build_ends_where_the_log_goes_beyond_its_levels() {
 fn no_member_forwards_a_change_of_the_level() {
     for identity in [Identity::default(), Identity::cluster()] {
         let command = Command::RaiseLevel(Level::NEWEST);
-        let forwarded = Proposal { id: 1, proposed_at_ms: 0, identity, command }.encode();
+        let forwarded = Proposal { id: 1, proposed_at_ms: 0, has_turn: false, identity, command }.encode();
         assert_eq!(check_forwarded(&forwarded), Err(ForwardError::OfTheCluster));
     }
 }

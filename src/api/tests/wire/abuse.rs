@@ -5,13 +5,15 @@ use std::num::NonZeroU32;
 use std::time::Duration;
 
 use api::Options;
-use proto::etcdserverpb::{LeaseGrantRequest, LeaseRevokeRequest, PutRequest, RangeRequest, WatchCreateRequest};
+use proto::etcdserverpb::{
+    AuthUserDeleteRequest, LeaseGrantRequest, LeaseRevokeRequest, PutRequest, RangeRequest, WatchCreateRequest,
+};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tonic::Code;
 
-use crate::auth::{log_in, secured_with, with};
+use crate::auth::{add_user, auth, grant_role, log_in, secured_with, with};
 use crate::support::{Member, PATIENCE, assert_refused, put};
 use crate::watch::Stream;
 
@@ -196,6 +198,20 @@ async fn unfinished_requests_block_no_other_user_no_login_and_no_probe() {
             assert!(answer.starts_with("HTTP/1.1 200 "), "{path}: {answer}");
         }
     }
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn unfinished_requests_of_a_deleted_user_do_not_block_a_new_user_with_its_name() {
+    let member = secured_with(Options { max_concurrent_streams: 20_000, ..Options::default() }).await;
+    let _flood = unfinished_requests(&member, &log_in(&member, "writer").await).await;
+    let token = log_in(&member, "root").await;
+    let (root, mut auth) = (Some(token.as_str()), auth(&member).await);
+    auth.user_delete(with(root, AuthUserDeleteRequest { name: "writer".to_owned() })).await.expect("a deletion");
+    auth.user_add(with(root, add_user("writer"))).await.expect("a new user");
+    auth.user_grant_role(with(root, grant_role("writer", "root"))).await.expect("a role");
+    let large = RangeRequest { key: vec![b'b'; 20_000].into(), ..Default::default() };
+    member.kv().await.range(with(Some(&log_in(&member, "writer").await), large)).await.expect("a new pool");
     member.stop().await;
 }
 

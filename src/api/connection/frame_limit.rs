@@ -1,7 +1,7 @@
-//! Limit on the `SETTINGS` frames of an HTTP/2 connection (CVE-2019-9515).
+//! Limit on the `SETTINGS` (CVE-2019-9515) and `GOAWAY` frames of an HTTP/2 connection.
 //!
-//! The HTTP/2 library visits all open streams for each such frame, and does not yield between them. Clients send a few,
-//! when they adapt their windows.
+//! The HTTP/2 library visits all open streams for each such frame, and does not yield between them. Clients send a few:
+//! when they adapt their windows, and before they close the connection.
 
 use std::io;
 use std::time::Duration;
@@ -10,17 +10,18 @@ use tokio::time::Instant;
 
 use crate::connection::authority::{FRAME_HEAD_BYTES, payload_bytes};
 
-/// The type of these frames.
+/// The types of these frames.
 const SETTINGS: u8 = 4;
+const GOAWAY: u8 = 7;
 
 /// Maximum number of them within [`PERIOD`].
 const FRAMES_MAX: usize = 16;
 
 const PERIOD: Duration = Duration::from_millis(250);
 
-/// Follows the frames of a client, and counts its `SETTINGS`.
+/// Follows the frames of a client, and counts those of these types.
 #[derive(Debug, Default)]
-pub(crate) struct SettingsLimit {
+pub(crate) struct FrameLimit {
     head: [u8; FRAME_HEAD_BYTES],
     /// Received bytes of `head`.
     filled: usize,
@@ -30,7 +31,7 @@ pub(crate) struct SettingsLimit {
     counted: Option<(Instant, usize)>,
 }
 
-impl SettingsLimit {
+impl FrameLimit {
     /// Inspects the next bytes of the connection.
     ///
     /// # Errors
@@ -46,7 +47,7 @@ impl SettingsLimit {
             (self.filled, bytes) = (self.filled + part.len(), rest);
             if self.filled == FRAME_HEAD_BYTES {
                 (self.filled, self.passing) = (0, payload_bytes(&self.head));
-                if self.head[3] == SETTINGS {
+                if matches!(self.head[3], SETTINGS | GOAWAY) {
                     self.count()?;
                 }
             }
@@ -58,6 +59,10 @@ impl SettingsLimit {
         let present = self.counted.filter(|(start, _)| start.elapsed() < PERIOD);
         let (start, frames) = present.unwrap_or_else(|| (Instant::now(), 0));
         self.counted = Some((start, frames + 1));
-        if frames < FRAMES_MAX { Ok(()) } else { Err(io::Error::other("the client sent too many SETTINGS frames")) }
+        if frames < FRAMES_MAX {
+            Ok(())
+        } else {
+            Err(io::Error::other("the client sent too many SETTINGS or GOAWAY frames"))
+        }
     }
 }
