@@ -131,7 +131,7 @@ async fn a_lease_whose_end_needs_a_turn_expires_and_can_be_revoked() {
         handle.put(root(), PutRequest { key, value, lease, ..PutRequest::default() }).await.unwrap();
     };
     for name in ["candidates/x", "candidates/y", "candidates/z"] {
-        put(name, 1 << 20, LeaseId::NONE).await;
+        put(name, 1_000_000, LeaseId::NONE).await;
     }
     let leader = async || {
         let lease = handle.leases().grant(root(), LeaseId::NONE, 3600).await.unwrap().1;
