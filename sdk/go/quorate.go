@@ -246,6 +246,11 @@ func (c *Client) send(ctx context.Context, method, path, body string, header htt
 	if token != "" {
 		request.Header.Set("Authorization", "Bearer "+token)
 	}
+	defer func() {
+		if c.ctx.Err() != nil { // A request that races with Close can open a connection after it.
+			c.http.CloseIdleConnections()
+		}
+	}()
 	response, err := c.http.Do(request)
 	if err == nil {
 		defer response.Body.Close()
