@@ -238,6 +238,8 @@ impl Queue {
 /// Builds a queue from contenders with different keys, in any order. One sort is faster than a search for each place.
 impl From<Vec<Contender>> for Queue {
     fn from(mut contenders: Vec<Contender>) -> Self {
+        // A scan returns them by key. So this sort finds their order without comparing long keys, and the next one only checks it.
+        contenders.sort_by_key(|contender| contender.create_revision);
         contenders.sort_unstable();
         let mut queue = Self::default();
         for contender in contenders {

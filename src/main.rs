@@ -25,6 +25,9 @@ use crate::command_line::{Cli, Task, WalTask};
 use crate::config::Settings;
 
 fn main() -> ExitCode {
+    if std::env::args_os().next().is_some_and(|name| name == schema::CHILD_NAME) {
+        return if schema::serve_parent().is_ok() { ExitCode::SUCCESS } else { ExitCode::FAILURE };
+    }
     if let Some(arguments) = invocation::of_a_client(std::env::args_os()) {
         return ctl::main(arguments);
     }

@@ -1,5 +1,7 @@
 //! Settings of the whole process, made at its start: permissions of new files, and the limit of open files.
 
+use std::path::PathBuf;
+
 use rustix::fs::Mode;
 use rustix::process::{Resource, getrlimit, setrlimit, umask};
 
@@ -21,4 +23,9 @@ pub(crate) fn raise_open_files() {
     {
         tracing::warn!(%error, ?limit, "cannot raise the limit of open files, which limits the number of clients");
     }
+}
+
+/// The path of the running program, which stays valid after an update has replaced its file. `None`: the system has no such path.
+pub(crate) fn own_program() -> Option<PathBuf> {
+    Some(PathBuf::from("/proc/self/exe")).filter(|path| path.exists())
 }

@@ -39,7 +39,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("etcd-client", &["proto", "tls"]),
     ("client", &["etcd-client"]),
     ("ctl", &["client", "etcd-client", "srv"]),
-    ("quorate", &["model", "tls", "srv", "allocator", "wal", "node", "api", "rest", "ctl"]),
+    ("quorate", &["model", "tls", "srv", "schema", "allocator", "wal", "node", "api", "rest", "ctl"]),
     ("bench", &["proto", "client", "etcd-client", "cork", "allocator"]),
     ("fuzz", &[]),
     ("sim", &[]),

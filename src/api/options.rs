@@ -1,6 +1,7 @@
 //! Options of the server for clients: limits and deadlines, each with its reason.
 
 use std::num::NonZeroU32;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use crate::access::Names;
@@ -55,6 +56,8 @@ pub struct Options {
     pub audit: Option<Audit>,
     /// The traces of requests.
     pub traces: Option<Traces>,
+    /// The program that checks JSON schemas in a child process. With `None`, this process checks them itself, and cannot stop a check.
+    pub schema_program: Option<PathBuf>,
 }
 
 /// A key of 256 bits. Its debug output does not show it.
@@ -102,6 +105,7 @@ impl Default for Options {
             fencing_keys: None,
             audit: None,
             traces: None,
+            schema_program: None,
         }
     }
 }

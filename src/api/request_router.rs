@@ -9,7 +9,7 @@ use std::task::{Context, Poll, ready};
 
 use axum::response::IntoResponse;
 use bytes::{Buf, Bytes};
-use futures::future::BoxFuture;
+use futures::future::{self, BoxFuture};
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, Method, Request, Response, StatusCode, Uri, Version};
 use http_body::{Body, Frame, SizeHint};
@@ -18,6 +18,7 @@ use hyper::body::Incoming;
 use hyper::service::Service;
 use node::Handle;
 use prometheus_client::metrics::counter::Counter;
+use tokio::sync::OwnedSemaphorePermit;
 use tonic::Status;
 use tower::Service as _;
 
@@ -106,20 +107,45 @@ impl RequestRouter {
         }
     }
 
-    /// The check of the token of a request that the anonymous pools refuse. It puts a valid token into the cache, so that
-    /// the next attempt counts for its user.
-    fn late_check(&self, headers: &HeaderMap) -> Option<BoxFuture<'static, ()>> {
-        let (turn, credentials) = (self.caller.activity.late_check()?, Credentials::of_head(headers)?);
-        let routes = Arc::clone(&self.routes);
-        Some(Box::pin(async move {
-            let _turn = turn;
-            if credentials.token_grant(&routes.handle, routes.access_tokens.as_ref()).await.is_none() {
-                // The request is refused in any case.
-                let _ = credentials.identify(&routes.handle).await;
+    /// Checks the unknown JSON Web Token of a request, and then answers the request. So the request of a user does not depend on the
+    /// anonymous pools, which other clients can fill. The request counts in no pool meanwhile, so it needs the `turn` of its connection.
+    async fn answer_after_check(
+        self,
+        request: Request<Incoming>,
+        credentials: Credentials,
+        turn: OwnedSemaphorePermit,
+    ) -> <Answer as Future>::Output {
+        let Caller { memory, activity, .. } = &self.caller;
+        let checking = (turn, activity.begin());
+        let account = match credentials.checked_user(&self.routes.handle, self.routes.access_tokens.as_ref()).await {
+            Some(user) => memory.of_user(&user),
+            None => {
+                // A forged signature costs up to milliseconds, so other tasks run before the next check.
+                tokio::task::yield_now().await;
+                memory.anonymous(activity)
             }
-            // A forged signature costs up to milliseconds, so other tasks run before the next check.
-            tokio::task::yield_now().await;
-        }))
+        };
+        let answer = self.answer(request, true, &account);
+        drop(checking);
+        answer.await
+    }
+
+    fn answer(&self, mut request: Request<Incoming>, needs_authentication: bool, account: &Account) -> Answer {
+        let routes = &*self.routes;
+        self.caller.mark(&mut request, needs_authentication, account);
+        let active_request = Some(self.caller.activity.begin());
+        let (charge, request_memory) = (account.charge(needs_authentication), account.requests());
+        let speaks_grpc = matches!(self.apis, ServedApis::Everything | ServedApis::Grpc) && is_grpc(&request);
+        let protocol = if speaks_grpc { Protocol::Grpc } else { Protocol::Http };
+        let span = routes.traces.as_ref().and_then(|traces| traces.begin(&request, protocol));
+        let response = if charge.is_none() && !ops::is_probe(request.uri().path()) {
+            routes.refuse(request.uri().path(), speaks_grpc)
+        } else if speaks_grpc {
+            routes.call_grpc(request, request_memory.of_call(), &request_memory)
+        } else {
+            routes.call_http(request, self.apis, &request_memory)
+        };
+        Answer { response, span, active_request, charge }
     }
 }
 
@@ -132,34 +158,22 @@ impl std::fmt::Debug for RequestRouter {
 impl Service<Request<Incoming>> for RequestRouter {
     type Response = Response<ResponseBody>;
     type Error = Infallible;
-    type Future = Answer;
+    type Future = future::Either<Answer, BoxFuture<'static, <Answer as Future>::Output>>;
 
-    fn call(&self, mut request: Request<Incoming>) -> Answer {
-        let routes = &*self.routes;
+    fn call(&self, request: Request<Incoming>) -> Self::Future {
         let needs_authentication = self.needs_authentication();
         let account = if needs_authentication {
             self.account(request.headers())
         } else {
             self.caller.memory.without_authentication()
         };
-        self.caller.mark(&mut request, needs_authentication, &account);
-        let active_request = Some(self.caller.activity.begin());
-        let (charge, request_memory) = (account.charge(needs_authentication), account.requests());
-        let speaks_grpc = matches!(self.apis, ServedApis::Everything | ServedApis::Grpc) && is_grpc(&request);
-        let protocol = if speaks_grpc { Protocol::Grpc } else { Protocol::Http };
-        let span = routes.traces.as_ref().and_then(|traces| traces.begin(&request, protocol));
-        let share = if speaks_grpc { request_memory.of_call() } else { None };
-        let is_full = charge.is_none() && !ops::is_probe(request.uri().path());
-        let is_refused = is_full || (speaks_grpc && share.is_none());
-        let check = if is_refused && account.began_anonymous() { self.late_check(request.headers()) } else { None };
-        let response = if is_full {
-            routes.refuse(request.uri().path(), speaks_grpc)
-        } else if speaks_grpc {
-            routes.call_grpc(request, share, &request_memory)
-        } else {
-            routes.call_http(request, self.apis, &request_memory)
-        };
-        Answer { check, response, span, active_request, charge }
+        if account.began_anonymous()
+            && let Some(credentials) = Credentials::of_signed_token(request.headers())
+            && let Some(turn) = self.caller.activity.early_check()
+        {
+            return future::Either::Right(Box::pin(self.clone().answer_after_check(request, credentials, turn)));
+        }
+        future::Either::Left(self.answer(request, needs_authentication, &account))
     }
 }
 
@@ -267,8 +281,6 @@ fn is_grpc<B>(request: &Request<B>) -> bool {
 
 /// A pending response.
 pub(crate) struct Answer {
-    /// The check of a token that runs before a refusal.
-    check: Option<BoxFuture<'static, ()>>,
     response: Pending,
     span: Option<RequestSpan>,
     active_request: Option<ActiveRequest>,
@@ -285,10 +297,6 @@ impl Future for Answer {
     type Output = Result<Response<ResponseBody>, Infallible>;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
-        if let Some(check) = &mut self.check {
-            ready!(check.as_mut().poll(cx));
-            self.check = None;
-        }
         let response = match &mut self.response {
             Pending::Grpc { path, response, sent } => response
                 .as_mut()

@@ -94,6 +94,7 @@ impl ServerFlags {
             client_tls,
             cluster_certificate,
             api: api::Options {
+                schema_program: crate::process_setup::own_program(),
                 config_secret_key: self.secrets.key()?,
                 fencing_keys: self.secrets.fencing_keys()?,
                 access_tokens: self.auth.access_tokens()?,

@@ -54,7 +54,7 @@ pub use membership::probe::give_way;
 pub use membership::reconfiguration::{MemberChange, Reconfiguration};
 pub use membership::refused_joins::WaitingMember;
 pub use membership::roster::Member;
-pub use own_task::{in_own_task, output_of, send_to_shared};
+pub use own_task::{in_own_task, output_of, send_to_shared, uncancelled};
 pub use peers::key_hashes::{HashSource, KeysHash};
 pub use peers::metrics::{PeerMetrics, RaftMetrics, TransferMetrics};
 pub use peers::reports::ReportSource;

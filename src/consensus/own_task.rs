@@ -1,11 +1,14 @@
 //! Waits for a permit, or for room in an inbox, that other clients also need.
 //!
 //! A future can be left unpolled: a gRPC stream sends its earlier answers while the next one waits, and its client may never read them. Such a
-//! future would get the permit and keep it. So a separate task waits in its place.
+//! future would get the permit and keep it. So a separate task waits in its place. A client can also hang up, so a separate task finishes work that holds a permit.
 
 use std::future::pending;
 use std::panic::resume_unwind;
+use std::pin::Pin;
+use std::task::{Context, Poll};
 
+use futures::future::BoxFuture;
 use tokio::sync::mpsc;
 use tokio::sync::mpsc::error::SendError;
 use tokio::task::{JoinError, JoinSet};
@@ -31,6 +34,32 @@ pub async fn in_own_task<T: Send + 'static>(work: impl Future<Output = T> + Send
     let mut task = JoinSet::new();
     task.spawn(work);
     output_of(task.join_next().await.expect("the set has a task")).await
+}
+
+/// Runs `work` in the task of its caller. If the caller drops the future, a new task finishes the work and drops its output.
+pub fn uncancelled<T: Send + 'static>(work: impl Future<Output = T> + Send + 'static) -> impl Future<Output = T> {
+    Uncancelled(Some(Box::pin(work)))
+}
+
+struct Uncancelled<T: Send + 'static>(Option<BoxFuture<'static, T>>);
+
+impl<T: Send + 'static> Future for Uncancelled<T> {
+    type Output = T;
+
+    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<T> {
+        let mut work = self.0.take().expect("a future is not polled after it was ready");
+        let output = work.as_mut().poll(context);
+        self.0 = output.is_pending().then_some(work);
+        output
+    }
+}
+
+impl<T: Send + 'static> Drop for Uncancelled<T> {
+    fn drop(&mut self) {
+        if let Some(work) = self.0.take() {
+            tokio::spawn(work);
+        }
+    }
 }
 
 /// Returns the output of a task, or continues its panic. Never returns if the runtime has cancelled the task, because the runtime stops then.

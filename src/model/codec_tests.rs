@@ -131,7 +131,9 @@ fn quota() -> impl Strategy<Value = Quota> {
 fn grant() -> impl Strategy<Value = Arc<Grant>> {
     let part = (0u8..64, bytes()).prop_map(|(rights, prefix)| (RightSet::of_bits(rights).expect("six rights"), prefix));
     let parts = vec(part, 0..5).prop_map(|parts| Grant::new(parts).expect("little"));
-    prop_oneof![Just(Grant::everything()), parts].prop_map(Arc::new)
+    let with_tenant =
+        |(grant, has_tenant): (Grant, bool)| if has_tenant { grant.of_tenant("issuer", "a") } else { grant };
+    (prop_oneof![Just(Grant::everything()), parts], any::<bool>()).prop_map(with_tenant).prop_map(Arc::new)
 }
 
 fn cluster_note() -> impl Strategy<Value = ClusterNote> {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::grant::DIGEST_DIGITS;
+use crate::grant::{DIGEST_DIGITS, TENANT_DIGITS};
 use crate::{
     AlarmChange, AuthCommand, ClusterNote, DeleteRequest, Grant, LeaseId, Level, PutRequest, Revision, SetQuota,
     TxnRequest,
@@ -141,6 +141,12 @@ impl Identity {
         Self { user: name, auth_revision: 0, grant: Some(grant), user_tenant: None }
     }
 
+    /// The same user, as a [tenant](Self::tenant) of all its logins from the revision `since` of the auth store.
+    #[must_use]
+    pub fn with_logins_since(self, since: u64) -> Self {
+        Self { user_tenant: Some(format!("{since}:{}", self.user)), ..self }
+    }
+
     /// The name under which it shares turns and limits with other clients. A user is its own tenant. All subjects of
     /// one issuer with rights in the same namespaces are one tenant, because a client can get tokens for many subjects.
     #[must_use]
@@ -155,13 +161,19 @@ impl Identity {
         if self.grant.is_some() { self.owner() } else { Cow::Borrowed(self.tenant()) }
     }
 
+    /// The name of the user or the subject in the name of a [client](Self::client).
+    #[must_use]
+    pub fn name_in(client: &str) -> &str {
+        client.strip_prefix('\0').or_else(|| Some(client.split_once(':')?.1)).unwrap_or(client)
+    }
+
     /// Its name as the owner of stored answers. A subject has a mark, because a user can have the same name.
     #[must_use]
     pub fn owner(&self) -> Cow<'_, str> {
         if self.grant.is_some() { format!("\0{}", self.user).into() } else { Cow::Borrowed(&self.user) }
     }
 
-    /// Its name as the owner of a lease that it grants. For a subject, a hash of the token's rights follows.
+    /// Its name as the owner of a lease that it grants. For a subject, hashes of the token's tenant and rights follow.
     #[must_use]
     pub fn lease_owner(&self) -> Cow<'_, str> {
         match &self.grant {
@@ -177,11 +189,17 @@ impl Identity {
         lease_owner.strip_prefix(&*self.owner()).is_some_and(|digest| digest.len() == digits)
     }
 
-    /// The [owner](Self::owner) in a [lease owner](Self::lease_owner), without the hash of a token's rights.
+    /// The [owner](Self::owner) in a [lease owner](Self::lease_owner), without the hashes of a token.
     #[must_use]
     pub fn owner_in(lease_owner: &str) -> &str {
         let digits = if lease_owner.starts_with('\0') { DIGEST_DIGITS } else { 0 };
         lease_owner.len().checked_sub(digits).and_then(|end| lease_owner.get(..end)).unwrap_or(lease_owner)
+    }
+
+    /// A name for the [tenant](Self::tenant) of a [lease owner](Self::lease_owner): the user, or the hash of a token's tenant.
+    #[must_use]
+    pub fn tenant_in(lease_owner: &str) -> &str {
+        lease_owner[Self::owner_in(lease_owner).len()..].get(..TENANT_DIGITS).unwrap_or(lease_owner)
     }
 
     /// Whether it is a user of the auth store.

@@ -2,7 +2,7 @@
 //! alike even if they trust different issuers or interpret a token's words differently.
 //!
 //! ```text
-//! grant = everything:u8 part*
+//! grant = kind:u8 tenant? part*                      kind: 1 for all rights, plus 2 if the hash of a tenant's name follows
 //! part  = rights:u8 shared:u8 length:u16 octets      keys that begin with: `shared` bytes of the part before, and the octets
 //! ```
 
@@ -23,6 +23,15 @@ const PREFIX_BYTES_MAX: usize = 4096;
 /// Length of [`Grant::digest`].
 pub(crate) const DIGEST_DIGITS: usize = 32;
 
+/// Length of the tenant's hash in the binary form.
+const TENANT_BYTES: usize = 6;
+
+/// Length of the tenant's hash at the start of [`Grant::digest`].
+pub(crate) const TENANT_DIGITS: usize = 2 * TENANT_BYTES;
+
+/// Bit of the first byte that marks a grant with the hash of a tenant.
+const HAS_TENANT: u8 = 2;
+
 /// Rights with their binary form.
 #[derive(Clone, Debug)]
 pub struct Grant {
@@ -31,7 +40,7 @@ pub struct Grant {
     digest: OnceLock<String>,
     /// End of the token. Log entries do not contain it.
     end: Option<TokenEnd>,
-    /// See [`Identity::tenant`](crate::Identity::tenant). Log entries do not contain it.
+    /// See [`Identity::tenant`](crate::Identity::tenant). Log entries contain only its hash.
     pub(crate) tenant: Option<String>,
 }
 
@@ -92,7 +101,15 @@ impl Grant {
     /// The same rights, for a token of this issuer. `namespaces` names all namespaces in which the token has rights, and its prefixes in `-`.
     #[must_use]
     pub fn of_tenant(self, issuer: &str, namespaces: &str) -> Self {
-        Self { tenant: Some(format!("\0{issuer}#{namespaces}")), ..self }
+        let tenant = format!("\0{issuer}#{namespaces}");
+        let parts = &self.encoded[1 + self.tenant_hash().len()..];
+        let encoded = [&[self.encoded[0] | HAS_TENANT], &Sha256::digest(&tenant)[..TENANT_BYTES], parts].concat();
+        Self { tenant: Some(tenant), encoded: encoded.into(), digest: OnceLock::new(), ..self }
+    }
+
+    /// The hash of the tenant's name; empty if the grant has no tenant.
+    fn tenant_hash(&self) -> &[u8] {
+        if self.encoded[0] & HAS_TENANT == 0 { &[] } else { &self.encoded[1..=TENANT_BYTES] }
     }
 
     /// Expiry of the token in milliseconds since 1970; zero after it was withdrawn. `None` in log entries.
@@ -108,9 +125,12 @@ impl Grant {
         &self.rights
     }
 
-    /// A hash of the binary form, in hexadecimal.
+    /// The hash of the tenant and a hash of the binary form, in hexadecimal.
     pub(crate) fn digest(&self) -> &str {
-        self.digest.get_or_init(|| format!("{:x}", Sha256::digest(&self.encoded))[..DIGEST_DIGITS].to_owned())
+        self.digest.get_or_init(|| {
+            let hashes = Bytes::from([self.tenant_hash(), &Sha256::digest(&self.encoded)].concat());
+            format!("{:x}", hashes.slice(..DIGEST_DIGITS / 2))
+        })
     }
 
     pub(crate) const fn encoded(&self) -> &Bytes {
@@ -120,9 +140,13 @@ impl Grant {
     /// Decodes a grant and keeps `encoded` as its binary form.
     pub(crate) fn decode(encoded: Bytes) -> Result<Self, CodecError> {
         let mut from = encoded.clone();
-        match u8::get(&mut from)? {
+        let kind = u8::get(&mut from)?;
+        if kind & HAS_TENANT != 0 {
+            from.try_copy_to_slice(&mut [0; TENANT_BYTES]).map_err(|_| CodecError::new("cut short"))?;
+        }
+        match kind & !HAS_TENANT {
             0 => {}
-            1 if !from.has_remaining() => return Ok(Self::everything()),
+            1 if !from.has_remaining() => return Ok(Self::of(Rights::all().clone(), encoded)),
             _ => return Err(CodecError::new("unknown kind of grant")),
         }
         let mut parts: Vec<(RightSet, Bytes)> = Vec::new();
@@ -150,7 +174,7 @@ fn rights(parts: &[(RightSet, Bytes)]) -> Rights {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Right;
+    use crate::{Identity, Right};
 
     const READ: RightSet = RightSet::of(&[Right::Read]);
     const BOTH: RightSet = RightSet::of(&[Right::Read, Right::TakePart]);
@@ -175,6 +199,22 @@ mod tests {
     }
 
     #[test]
+    fn the_owner_of_a_lease_shows_the_tenant_to_every_member() {
+        let tenant = |subject: &str, prefix: &'static str, namespace: &str| {
+            let grant = Grant::new(vec![(BOTH, prefix.into())]).expect("little").of_tenant("issuer", namespace);
+            let arrived = Grant::decode(grant.encoded().clone()).expect("a grant");
+            let identity = Identity::of_subject(subject.to_owned(), Arc::new(arrived));
+            assert!(identity.owns(&identity.lease_owner()));
+            Identity::tenant_in(&identity.lease_owner()).to_owned()
+        };
+        assert_eq!(tenant("a", "/pay/", "pay"), tenant("b", "/pay/locks/", "pay"));
+        assert_ne!(tenant("a", "/pay/", "pay"), tenant("a", "/shop/", "shop"));
+        assert_eq!(Identity::tenant_in("alice"), "alice");
+        let everything = Grant::everything().of_tenant("issuer", "");
+        assert_eq!(Grant::decode(everything.encoded().clone()).expect("a grant").digest(), everything.digest());
+    }
+
+    #[test]
     fn a_grant_that_is_too_large_is_refused() {
         let part = |number: usize| (READ, Bytes::from(format!("{number:040}{number:040}")));
         assert!(Grant::new((0..10).map(part).collect()).is_some());
@@ -184,9 +224,16 @@ mod tests {
 
     #[test]
     fn damaged_grants_are_refused() {
-        for bytes in
-            [&b""[..], b"\x02", b"\x01\x00", b"\0\x40\0\0\0", b"\0\x01\x01\0\0", b"\0\x01\0\x02\0a", b"\0\x01\0"]
-        {
+        for bytes in [
+            &b""[..],
+            b"\x02",
+            b"\x04",
+            b"\x01\x00",
+            b"\0\x40\0\0\0",
+            b"\0\x01\x01\0\0",
+            b"\0\x01\0\x02\0a",
+            b"\0\x01\0",
+        ] {
             assert!(Grant::decode(Bytes::copy_from_slice(bytes)).is_err(), "{bytes:?}");
         }
     }

@@ -75,6 +75,14 @@ impl KeySet {
         self.spans.get(before).is_some_and(|(first, _)| end.is_none_or(|end| *first < end))
     }
 
+    /// Its keys as disjoint ranges.
+    pub(crate) fn ranges(&self) -> impl Iterator<Item = KeyRange> {
+        self.spans.iter().cloned().map(|(start, end)| match end {
+            Some(end) => KeyRange::Span { start, end },
+            None => KeyRange::From(start),
+        })
+    }
+
     pub(crate) fn span_at(&self, key: &[u8]) -> Option<&Span> {
         let after = self.spans.partition_point(|(start, _)| start.as_ref() <= key);
         let span = self.spans.get(after.checked_sub(1)?)?;

@@ -111,6 +111,12 @@ impl Rights {
         self.keys[right as usize] != KeySet::empty()
     }
 
+    /// Adds up a `measure` of the granted ranges for each right that changes keys, and returns the largest sum.
+    pub fn measure_changeable(&self, measure: impl Fn(&KeyRange) -> i64) -> i64 {
+        let changing = Right::ALL.into_iter().filter(|right| *right != Right::Read);
+        changing.map(|right| self.keys[right as usize].ranges().map(|range| measure(&range)).sum()).max().unwrap_or(0)
+    }
+
     /// Checks a right to every key of a range.
     ///
     /// # Errors
@@ -138,12 +144,19 @@ impl Rights {
         granted(self.is_root || self.keys[right as usize].covers_any(keys))
     }
 
-    /// Those of `keys` to which the client has none of these rights, in ascending order. It skips each granted range in one step.
-    pub fn beyond<'k>(&'k self, rights: &'k [Right], keys: &'k BTreeSet<Bytes>) -> impl Iterator<Item = &'k Bytes> {
+    /// Those of `keys` to which the client has none of these rights, in ascending order. It skips each granted range in one step,
+    /// and calls `examine` with the key of each step.
+    pub fn beyond<'k>(
+        &'k self,
+        rights: &'k [Right],
+        keys: &'k BTreeSet<Bytes>,
+        examine: impl Fn(&Bytes),
+    ) -> impl Iterator<Item = &'k Bytes> {
         let mut from = (!self.is_root).then_some(Bound::Unbounded);
         std::iter::from_fn(move || {
             loop {
                 let key = keys.range::<Bytes, _>((from?, Bound::Unbounded)).next()?;
+                examine(key);
                 match rights.iter().find_map(|right| self.keys[*right as usize].span_at(key)) {
                     Some((_, end)) => from = end.as_ref().map(Bound::Included),
                     None => {

@@ -104,6 +104,8 @@ pub(crate) struct Inner {
     pub(crate) large_reads: LongRequests,
     /// The [places](request_size::USER_PLACES) of each tenant among the writes under way.
     pub(crate) user_writes: KeyedSemaphore,
+    /// The [calls](crate::leases::LIFE_CALLS_MAX) of each tenant that ask the leader for the lives of leases.
+    pub(crate) life_calls: KeyedSemaphore,
     pub(crate) woken_writes: WokenWrites,
     pub(crate) large_values: LargeValues,
     pub(crate) followed_keys: FollowedKeys,
@@ -376,13 +378,13 @@ impl Handle {
         self.read_aside(&identity, read).await
     }
 
-    /// Counts memory that a stream or a request keeps for a user, together with the keys that the user follows.
+    /// Counts memory that a stream or a request keeps for a user, together with the keys that the user follows in a namespace.
     ///
     /// # Errors
     ///
     /// [`Error::LimitReached`]: the user was above the limit before.
-    pub fn reserve_followed(&self, user: &str, bytes: usize) -> Result<MemoryReservation, Error> {
-        let mut memory = self.inner.followed_keys.reservation(user);
+    pub fn reserve_followed(&self, user: &str, namespace: &str, bytes: usize) -> Result<MemoryReservation, Error> {
+        let mut memory = self.inner.followed_keys.reservation(user, namespace.as_bytes());
         memory.grow(bytes).map_err(|_exceeded| Error::LimitReached("followed keys"))?;
         Ok(memory)
     }
@@ -423,11 +425,12 @@ impl Handle {
         match request_size::admit(reader, &command, || self.is_root(&identity)) {
             Ok(size)
                 if size.saturating_add_unsigned(keys as u64) < request_size::LONG
-                    && !request_size::scans_garbage(reader, &command) => {}
+                    && !request_size::scans_garbage(reader, &command)
+                    && !request_size::has_much_garbage(reader, &identity) => {}
             // On the heap, so that the futures of all other writes stay small.
             admitted => return Box::pin(self.propose_large(identity, command, admitted.err())).await,
         }
-        let _places = if self.is_root(&identity) {
+        let places = if self.is_root(&identity) {
             None
         } else {
             let of_user = self.inner.user_writes.of(identity.tenant().as_bytes());
@@ -437,7 +440,7 @@ impl Handle {
                 Err(_full) => Some(Box::pin(self.wait_for_places(of_user, places)).await?),
             }
         };
-        proposer.propose(identity, command).await
+        proposer.propose(identity, command, places).await
     }
 
     /// Waits until earlier writes of the same user have ended.

@@ -132,6 +132,7 @@ mod tests {
     use tokio::time::timeout;
 
     use super::*;
+    use crate::request_size::USER_PLACES;
     use crate::testing;
 
     #[test]
@@ -246,6 +247,23 @@ mod tests {
         let next = timeout(Duration::from_secs(60), handle.context().proposer.long_writes.acquire("")).await;
         drop(next.expect("a write that nobody polls keeps no turn"));
         assert_eq!(long.await.unwrap().deleted, 4);
+        drop(handle);
+        node.stop().await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn a_write_keeps_its_place_after_its_client_has_hung_up() {
+        let directory = tempfile::tempdir().unwrap();
+        let node = testing::start(directory.path().join("a")).await;
+        let handle = node.handle();
+        let eve = testing::enable_auth(&handle).await;
+        let places = handle.inner().user_writes.of(eve.tenant().as_bytes());
+        let put = PutRequest { key: "/eve/a".into(), ..PutRequest::default() };
+        assert!(handle.put(eve, put).now_or_never().is_none());
+        assert!(places.try_acquire_many(USER_PLACES).is_err());
+        drop(timeout(Duration::from_secs(60), places.acquire_many(USER_PLACES)).await.expect("all places"));
+        let written = handle.context().reader.range(&RangeRequest::new(KeyRange::prefix("/eve/".into())));
+        assert_eq!(written.unwrap().count, 1);
         drop(handle);
         node.stop().await.unwrap();
     }

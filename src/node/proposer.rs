@@ -8,6 +8,7 @@ use bytes::Bytes;
 use consensus::{Committed, ProposeError, in_own_task};
 use model::{Command, Identity, LogIndex, Proposal, Rejection, Revision, Term};
 use state::{Outcome, Reader};
+use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, timeout};
 
 use crate::config::Config;
@@ -99,14 +100,16 @@ impl Proposer {
     ///
     /// # Cancel safety
     ///
-    /// Dropping the future does not withdraw the proposal: it may still be committed.
+    /// Dropping the future does not withdraw the proposal: it may still be committed. So it keeps the `places` of its user.
     pub(crate) async fn propose(
         self: &Arc<Self>,
         identity: Identity,
         command: Command,
+        places: Option<OwnedSemaphorePermit>,
     ) -> Result<(Revision, Outcome), Error> {
         let (payload, deadline, identity) = self.prepare(identity, command, false)?;
-        match self.commit(payload.clone(), deadline).await {
+        let places = places.map(Arc::new);
+        match self.commit(payload.clone(), deadline, places.as_ref()).await {
             Err(Error::Rejected(Rejection::NeedsTurn)) => {}
             answer => return answer,
         }
@@ -114,8 +117,13 @@ impl Proposer {
         in_own_task(Box::pin(Arc::clone(self).propose_long(identity, command, None))).await
     }
 
-    async fn commit(&self, payload: Bytes, deadline: Instant) -> Result<(Revision, Outcome), Error> {
-        let committed = self.pending().end(self.consensus.propose(payload, deadline).await)?;
+    async fn commit(
+        &self,
+        payload: Bytes,
+        deadline: Instant,
+        places: Option<&Arc<OwnedSemaphorePermit>>,
+    ) -> Result<(Revision, Outcome), Error> {
+        let committed = self.pending().end(self.consensus.propose_with_permit(payload, deadline, places).await)?;
         Ok((committed.reply.revision, committed.reply.result?))
     }
 
@@ -143,7 +151,7 @@ impl Proposer {
         let proposed = tokio::spawn(async move {
             let _turn = turn;
             let (payload, deadline, _) = self.prepare(identity, command, true)?;
-            self.commit(payload, deadline).await
+            self.commit(payload, deadline, None).await
         });
         proposed.await.unwrap_or(Err(Unavailable::Stopped.into()))
     }

@@ -4,7 +4,8 @@
 //! meanwhile. The size of a read is the memory of its answer.
 
 use model::{
-    Command, KeyRange, LeaseId, Limits, Op, PutRequest, RangeRequest, Rejection, Revision, SortOrder, TxnRequest,
+    Command, Identity, KeyRange, LeaseId, Limits, Op, PutRequest, RangeRequest, Rejection, Revision, Rights, SortOrder,
+    TxnRequest,
 };
 use state::{DataSize, Reader};
 
@@ -22,6 +23,10 @@ const KIB_MAX: i64 = if cfg!(test) { 20 } else { 2 * 1024 * 1024 };
 /// [Weight](DataSize::weight) of garbage from which the store removes it. A scan passes this much in 0.3 s on a slow machine. A write can pass
 /// it twice: in its ranges, and in the split of a block that it fills.
 pub(crate) const GARBAGE_MAX: i64 = if cfg!(test) { 5 } else { 200_000 };
+
+/// Limit for the weight of the garbage in the ranges that one user may change. At this limit, all writes of the user wait.
+/// Small deletes can be faster than a merge, and recipes scan their garbage.
+const OWN_GARBAGE_MAX: i64 = GARBAGE_MAX + GARBAGE_MAX / 2;
 
 /// Weight of the garbage that a short write may pass meanwhile, in all its ranges together.
 const SCANNED_GARBAGE_MAX: i64 = 10_000;
@@ -109,6 +114,14 @@ pub(crate) fn scans_garbage(reader: &Reader, command: &Command) -> bool {
         if range.is_wide() && reader.garbage() >= GARBAGE_MAX { reader.garbage_within(range) } else { 0 }
     };
     sum_of_ranges(command, &garbage) >= SCANNED_GARBAGE_MAX
+}
+
+/// Whether the keys that a user other than root may change have too much garbage.
+pub(crate) fn has_much_garbage(reader: &Reader, identity: &Identity) -> bool {
+    let has_much = |rights: &Rights| {
+        !rights.is_all() && rights.measure_changeable(|range| reader.garbage_within(range)) >= OWN_GARBAGE_MAX
+    };
+    reader.garbage() >= GARBAGE_MAX && reader.auth().present_rights(identity).is_ok_and(has_much)
 }
 
 /// Adds up a measure of all ranges of a command. Many ranges with little garbage take as long as one range with much garbage.
@@ -209,7 +222,7 @@ fn on_lease(reader: &Reader, put: &PutRequest) -> DataSize {
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
-    use model::{DeleteRequest, Identity};
+    use model::DeleteRequest;
 
     use super::*;
     use crate::testing;

@@ -107,6 +107,7 @@ pub fn router(
         lists,
         work,
         jobs: JobPool::default(),
+        schema_program: options.schema_program.clone(),
         rendering: Rendering::default(),
         paces,
     };

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::ops::Deref;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use api::{AccessTokens, Draining, FencingKeys, Paces, Requests, UserRates};
@@ -9,6 +10,7 @@ use bytes::Bytes;
 use model::{Identity, KeyRange, KeyValue, RangeRequest, RangeResponse, Revision};
 use node::{Error, Handle, KeyedSemaphore, MemoryReservation};
 use recipes::ResourceKind;
+use recipes::names::Namespace;
 use tokio::task::yield_now;
 
 use crate::config::counts_cache::CountsCache;
@@ -54,6 +56,7 @@ pub(crate) struct Shared {
     pub(crate) lists: BTreeMap<ResourceKind, ReadFields>,
     pub(crate) work: BTreeMap<String, Work>,
     pub(crate) jobs: JobPool,
+    pub(crate) schema_program: Option<PathBuf>,
     pub(crate) rendering: Rendering,
     pub(crate) paces: Paces,
 }
@@ -104,8 +107,15 @@ impl Rest {
     }
 
     /// Counts the `bytes` that a stream keeps as keys that its user follows. A few bytes need no reservation, because the request counts for them.
-    pub(crate) fn count_kept(&self, caller: &Identity, bytes: usize) -> Result<Option<MemoryReservation>, Error> {
-        (bytes > UNCOUNTED_BYTES_MAX).then(|| self.handle.reserve_followed(caller.tenant(), bytes)).transpose()
+    pub(crate) fn count_kept(
+        &self,
+        caller: &Identity,
+        namespace: &Namespace,
+        bytes: usize,
+    ) -> Result<Option<MemoryReservation>, Error> {
+        (bytes > UNCOUNTED_BYTES_MAX)
+            .then(|| self.handle.reserve_followed(caller.tenant(), namespace.as_str(), bytes))
+            .transpose()
     }
 
     /// Waits for `answer`, unless the member stops before. Dropping `answer` cancels its operation.

@@ -1,10 +1,12 @@
 //! Checks schemas of JSON Schema 2020-12, and values against them.
 //!
-//! A schema cannot refer to other documents. Patterns are matched in linear time. Time and memory have limits (`work_limits.rs`). The library
-//! `jsonschema` is generic, but no function here is. So its code is compiled only in this crate.
+//! A schema cannot refer to other documents. Patterns are matched in linear time. Time and memory have limits (`work_limits.rs`, `child_process.rs`).
+//! The library `jsonschema` is generic, but no function here is. So its code is compiled only in this crate.
 
+mod child_process;
 mod patterns;
 mod subschema_cost;
+mod unique_items;
 mod work_limits;
 
 use std::sync::Arc;
@@ -13,6 +15,7 @@ use jsonschema::error::ValidationErrorKind;
 use jsonschema::{Draft as Dialect, PatternOptions, ValidationError, Validator};
 use serde_json::Value;
 
+pub use child_process::{CHILD_NAME, in_child, serve_parent};
 use work_limits::{Counts, LimitError, PATTERN_BYTES_MAX, PATTERNS_BYTES_MAX, bounded, wrapped};
 
 /// Maximum number of violations in an error.
@@ -91,7 +94,7 @@ fn compile(schema: &Value) -> Result<(Validator, Arc<Counts>), Refusal> {
     let patterns = PatternOptions::regex().size_limit(bytes_max).dfa_size_limit(bytes_max);
     let options = jsonschema::options().with_draft(Dialect::Draft202012).with_pattern_options(patterns);
     let counts = Counts::begin(totals.costs);
-    let validator = counts.add_keyword(options).build(&wrapped).map_err(no_schema)?;
+    let validator = counts.add_keyword(unique_items::add_keyword(options)).build(&wrapped).map_err(no_schema)?;
     Ok((validator, counts))
 }
 
@@ -136,6 +139,37 @@ mod tests {
             assert!(validate(&schema, &json!({})).is_err(), "{reference}");
         }
         assert!(validate(&json!({"$ref": "#/$defs/a", "$defs": {"a": {"type": "object"}}}), &json!({})).is_ok());
+    }
+
+    /// Such a value has no limits.
+    #[test]
+    fn a_reference_reaches_no_value_that_is_no_schema() {
+        let target = json!({"type": "object"});
+        for schema in [
+            json!({"$ref": "#/default/a", "default": {"a": target}}),
+            json!({"$ref": "#/default%2Fa", "default": {"a": target}}),
+            json!({"$ref": "#/examples%2f0", "examples": [target]}),
+            json!({"$ref": "#/x/$ref", "x": {"$ref": target}}),
+        ] {
+            assert_eq!(check(&schema), Err(LimitError::Outside.into()), "{schema}");
+        }
+        assert_eq!(check(&json!({"$ref": "#/$defs/a~1b%25", "$defs": {"a/b%": target}})), Ok(()));
+    }
+
+    #[test]
+    fn items_are_unique_by_their_values() {
+        let schema = json!({"properties": {"a": {"uniqueItems": true}, "b": {"uniqueItems": false}}});
+        for items in [json!([1, 1.0]), json!([0, -0.0]), json!([{"x": [2.0], "y": "z"}, 3, {"y": "z", "x": [2]}])] {
+            assert_eq!(violations(schema.clone(), json!({"a": items, "b": items})), ["/a"], "{items}");
+        }
+        let different = json!([[], [[]], [[], []], 0, false, 1.5, 1e300, 2e300, u64::MAX, u64::MAX - 1]);
+        assert_eq!(validate(&schema, &json!({"a": different})), Ok(()));
+    }
+
+    #[test]
+    fn long_names_count_as_steps() {
+        let schema = json!({"allOf": vec![json!({"properties": {"a": true}}); 100]});
+        assert_eq!(validate(&schema, &json!({"n".repeat(1_000_000): 1})), Err(LimitError::Steps.into()));
     }
 
     #[test]
@@ -186,6 +220,21 @@ mod tests {
         let mut schema = multiplying("$defs", |part| json!({"dependentSchemas": {"a": part, "b": part}}));
         schema["additionalProperties"]["unevaluatedProperties"] = json!(false);
         assert_eq!(violations(schema, json!({})), Vec::<String>::new());
+    }
+
+    #[test]
+    fn a_long_chain_of_unevaluated_parts_is_refused() {
+        for unevaluated in ["unevaluatedProperties", "unevaluatedItems"] {
+            let chain = |links: usize| {
+                let link =
+                    |at: usize| (at.to_string(), json!({"$ref": format!("#/$defs/{}", at + 1), unevaluated: false}));
+                let parts: serde_json::Map<_, _> =
+                    (0..links).map(link).chain([(links.to_string(), json!({}))]).collect();
+                json!({"properties": {"a": {"$ref": "#/$defs/0"}}, "$defs": parts})
+            };
+            assert_eq!(check(&chain(10)), Ok(()));
+            assert_eq!(check(&chain(60)), Err(Refusal::from(LimitError::Repeats)));
+        }
     }
 
     #[test]

@@ -20,6 +20,9 @@ const OBJECT_BYTES: usize = 640;
 /// Number of paths that the library stores for a subschema without keywords.
 const PATHS: usize = 4;
 
+/// Fixed cost of the search for a compiled subschema, in comparisons.
+const SEARCH_COMPARISONS: usize = 8;
+
 /// Bytes of an element's index in a path.
 pub(crate) const PLACE_BYTES: usize = 7;
 
@@ -57,6 +60,8 @@ pub(crate) struct SubschemaCost {
     violations: usize,
     /// Whether each part of a value can have violations too.
     is_of_parts: bool,
+    /// Whether it has `unevaluatedProperties` or `unevaluatedItems`.
+    pub(crate) has_unevaluated: bool,
 }
 
 impl SubschemaCost {
@@ -77,6 +82,7 @@ impl SubschemaCost {
             is_unique: schema.get("uniqueItems") == Some(&Value::Bool(true)),
             violations: schema.len() + required,
             is_of_parts: schema.contains_key("propertyNames") || schema.iter().any(refuses_parts),
+            has_unevaluated: schema.contains_key("unevaluatedProperties") || schema.contains_key("unevaluatedItems"),
             ..Self::default()
         }
     }
@@ -93,9 +99,11 @@ impl SubschemaCost {
         path.saturating_mul(self.paths).saturating_add(self.copied)
     }
 
-    /// Comparisons with which the library searches the `earlier` compiled copies of the subschema and of its parts.
-    pub(crate) fn comparisons(&self, earlier: usize) -> usize {
-        earlier.saturating_mul(self.paths)
+    /// Comparisons with which the library searches the `earlier` compiled copies of the subschema and of its parts. It
+    /// searches again for each of the `enclosing` subschemas that [have unevaluated parts](Self::has_unevaluated).
+    pub(crate) fn comparisons(&self, earlier: usize, enclosing: usize) -> usize {
+        let repeats = enclosing.saturating_sub(1);
+        (earlier + repeats * (earlier + SEARCH_COMPARISONS)).saturating_mul(self.paths)
     }
 
     /// Steps to apply the subschema to a value.
@@ -113,10 +121,10 @@ impl SubschemaCost {
     }
 }
 
-/// Number of members, elements, or parts of a text.
+/// Number of members and parts of their names, of elements, or of parts of a text.
 fn width(value: &Value) -> usize {
     match value {
-        Value::Object(members) => members.len(),
+        Value::Object(members) => members.len() + text_bytes(value) / BYTES_OF_STEP,
         Value::Array(values) => values.len(),
         Value::String(text) => text.len() / BYTES_OF_STEP,
         Value::Null | Value::Bool(_) | Value::Number(_) => 0,
@@ -126,7 +134,7 @@ fn width(value: &Value) -> usize {
 /// Number of values: this one and all values in it.
 fn size(value: &Value) -> usize {
     1 + match value {
-        Value::Object(members) => members.values().map(size).sum::<usize>(),
+        Value::Object(members) => members.values().map(size).sum::<usize>() + text_bytes(value) / BYTES_OF_STEP,
         Value::Array(values) => values.iter().map(size).sum::<usize>(),
         value => width(value),
     }

@@ -9,12 +9,14 @@
 //! {"$ref": "#/$defs/b"}             refers to  #/allOf/1/$defs/b
 //! ```
 
+use std::collections::HashMap;
 use std::panic::resume_unwind;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::thread;
 
 use jsonschema::{Keyword, ValidationError, ValidationOptions};
+use parking_lot::Mutex;
 use percent_encoding::percent_decode_str;
 use serde_json::{Map, Value, json};
 use thiserror::Error;
@@ -98,7 +100,8 @@ pub(crate) const OF_SUBSCHEMAS: [&str; 10] = [
 ];
 
 /// Keywords with values that are not schemas. They may be long.
-const OF_VALUES: [&str; 7] = ["const", "enum", "default", "examples", "required", "dependentRequired", "$vocabulary"];
+const OF_VALUES: [&str; 8] =
+    ["$ref", "const", "enum", "default", "examples", "required", "dependentRequired", "$vocabulary"];
 
 /// Site of the meta-schemas. The library contains them, and counts no steps in them.
 const META_SITE: &str = "json-schema.org";
@@ -158,6 +161,8 @@ pub(crate) struct Counts {
     costs: Vec<SubschemaCost>,
     /// How often each of them was compiled.
     copies: Vec<AtomicUsize>,
+    /// The result of [`Self::enclosing`], by the path of each compiled wrapper.
+    enclosing: Mutex<HashMap<String, usize>>,
     comparisons: AtomicUsize,
     compiled: AtomicUsize,
     compiled_bytes: AtomicUsize,
@@ -190,7 +195,7 @@ impl Counts {
         [STEP, "const"].into_iter().fold(options, |options, keyword| {
             let counts = Arc::clone(self);
             options.with_keyword(keyword, move |_, number, path| {
-                Ok(Box::new(Step::compiled(&counts, number, path.as_str().len())))
+                Ok(Box::new(Step::compiled(&counts, number, path.as_str())))
             })
         })
     }
@@ -206,6 +211,16 @@ impl Counts {
         if counter.fetch_add(more, Ordering::Relaxed).saturating_add(more) > max {
             self.end(error);
         }
+    }
+
+    /// Counts the subschemas with [unevaluated parts](SubschemaCost::has_unevaluated) on the path to a keyword, including the keyword's own.
+    fn enclosing(&self, path: &str, cost: &SubschemaCost) -> usize {
+        let mut known = self.enclosing.lock();
+        let wrapper = path.rsplit_once("/allOf/0").map_or(path, |(wrapper, _)| wrapper);
+        let outer = wrapper.rmatch_indices(WITHIN).find_map(|(end, _)| known.get(&wrapper[..end]));
+        let count = outer.copied().unwrap_or(0) + usize::from(cost.has_unevaluated);
+        known.insert(wrapper.to_owned(), count);
+        count
     }
 
     /// Returns the used bytes of the stack. Ends the work if there are too many.
@@ -225,16 +240,17 @@ impl Counts {
 }
 
 impl Step {
-    /// Counts that the subschema `number` is compiled, at a path of `path` bytes.
-    fn compiled(counts: &Arc<Counts>, number: &Value, path: usize) -> Self {
+    /// Counts that the subschema `number` is compiled, with its keyword at `path`.
+    fn compiled(counts: &Arc<Counts>, number: &Value, path: &str) -> Self {
         counts.stack_used();
         counts.add(&counts.compiled, 1, COMPILED_MAX, LimitError::Subschemas);
         let number = number.as_u64().and_then(|number| usize::try_from(number).ok());
         let cost = number.and_then(|number| counts.costs.get(number)).copied().unwrap_or_default();
-        counts.add(&counts.compiled_bytes, cost.compiled_bytes(path), COMPILED_BYTES_MAX, LimitError::Memory);
+        counts.add(&counts.compiled_bytes, cost.compiled_bytes(path.len()), COMPILED_BYTES_MAX, LimitError::Memory);
         let copies = number.and_then(|number| counts.copies.get(number));
         let earlier = copies.map_or(0, |copies| copies.fetch_add(1, Ordering::Relaxed));
-        counts.add(&counts.comparisons, cost.comparisons(earlier), COMPARISONS_MAX, LimitError::Repeats);
+        let comparisons = cost.comparisons(earlier, counts.enclosing(path, &cost));
+        counts.add(&counts.comparisons, comparisons, COMPARISONS_MAX, LimitError::Repeats);
         Self { counts: Arc::clone(counts), cost }
     }
 
@@ -394,7 +410,7 @@ impl Totals {
             }
             within.insert(keyword, value);
         }
-        if ["unevaluatedProperties", "unevaluatedItems"].iter().any(|keyword| within.contains_key(*keyword)) {
+        if cost.has_unevaluated {
             self.subschemas += self.subschemas - before;
         }
         if self.subschemas > SUBSCHEMAS_MAX {
@@ -421,8 +437,9 @@ fn redirected(reference: &str) -> Result<String, LimitError> {
         }
         target.push('/');
         target.push_str(part);
-        let name = percent_decode_str(part).decode_utf8_lossy().replace("~1", "/").replace("~0", "~");
-        place = place.of_part(&name).ok_or(LimitError::Outside)?;
+        let name = percent_decode_str(part).decode_utf8_lossy();
+        // The library decodes first, so it would take `%2F` for the end of a part.
+        place = place.of_part(&name).filter(|_| !name.contains('/')).ok_or(LimitError::Outside)?;
     }
     if place == Place::Schema { Ok(target) } else { Err(LimitError::Outside) }
 }

@@ -10,12 +10,12 @@ use std::sync::Arc;
 use bytes::Bytes;
 use model::{LogId, Revision};
 
+use crate::Fault;
 use crate::format::{self, Position};
-use crate::garbage::Garbage;
+use crate::garbage::{Garbage, weight_left_by};
 use crate::layers::{Layers, Shared};
 use crate::memtable::{EventRef, FlushMetadata, Memtable, VersionKey};
 use crate::storage::Edit;
-use crate::{DataSize, Fault};
 
 /// Maximum number of times that a flush writes a value: as the newest of its key, as history, and with its event.
 const COPIES: u64 = 3;
@@ -139,8 +139,7 @@ fn newest(versions: &[Version]) -> Option<Edit> {
 /// A key, and the weight that it has lost since the last flush, if it has lost any.
 fn garbage(versions: &[Version]) -> Option<(&Bytes, i64)> {
     let ((place, newest), (_, oldest)) = (versions.first()?, versions.last()?);
-    let lost = DataSize::of(oldest.previous.as_ref()?) - newest.live().map(DataSize::of).unwrap_or_default();
-    Some((&place.key, lost.weight())).filter(|(_, weight)| *weight > 0)
+    Some((&place.key, weight_left_by(oldest.previous.as_ref()?, newest.live()))).filter(|(_, weight)| *weight > 0)
 }
 
 /// The versions of a key that were superseded after the last compaction, by ascending successor.

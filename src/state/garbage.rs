@@ -7,12 +7,24 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use model::KeyRange;
+use model::{KeyRange, KeyValue};
 
-/// [Weight](crate::DataSize::weight) of neighbouring garbage that is recorded under one key.
+use crate::DataSize;
+
+/// [Weight](DataSize::weight) of neighbouring garbage that is recorded under one key.
 const SAMPLE_WEIGHT: i64 = if cfg!(test) { 2 } else { 256 };
 
-/// The [weight](crate::DataSize::weight) of garbage, by its place.
+/// Number of bytes of a deleted key that add 1 to its weight. A scan compares each deleted key with those of the other tables.
+const KEY_BYTES_OF_WEIGHT: usize = 64;
+
+/// The weight of the garbage that a key leaves when it changes from `before` to `now`. `now` is `None` after a delete.
+pub(crate) fn weight_left_by(before: &KeyValue, now: Option<&KeyValue>) -> i64 {
+    let of_deleted_key = (before.key.len() / KEY_BYTES_OF_WEIGHT) as i64;
+    let lost = DataSize::of(before).weight() - now.map_or(-of_deleted_key, |now| DataSize::of(now).weight());
+    lost.max(0)
+}
+
+/// The [weight](DataSize::weight) of garbage, by its place.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Garbage {
     /// Weights by the last key of some neighbours.

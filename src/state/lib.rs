@@ -9,6 +9,7 @@
 //! Other crates ensure the order and durability of entries, expire leases, make reads linearizable, and authenticate
 //! users. This crate checks the users' permissions.
 
+mod budget;
 mod compaction;
 mod copies;
 mod data_size;
@@ -19,6 +20,7 @@ mod garbage;
 mod history_bytes;
 mod layers;
 mod memtable;
+mod prefix_search;
 mod stored;
 
 mod apply;
@@ -40,6 +42,7 @@ pub use facts::lease::LeaseInfo;
 pub use facts::tenants::Tenant;
 pub use facts::{FACT_NAME_BYTES_MAX, Facts};
 pub use flush::FlushJob;
+pub use prefix_search::PrefixSearch;
 pub use read::hash::HashKv;
 pub use read::page::{Page, PageBounds};
 pub use read::reader::{Reader, Sizes};

@@ -23,9 +23,9 @@ use dashmap::DashMap;
 use model::{Change, Event, EventKind, KeyRange, KeyValue, Revision};
 use parking_lot::Mutex;
 
-use crate::DataSize;
 use crate::facts::lease::LeaseRecords;
 use crate::format::Head;
+use crate::garbage::weight_left_by;
 
 /// Sorts the newest version first, so that a lookup at a revision finds its version with one seek.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -88,14 +88,16 @@ pub(crate) struct Run {
     revision: Revision,
     events: Arc<[Event]>,
     places: Range<usize>,
-    /// Average [weight](DataSize::weight) of the data that an event has removed.
+    /// Average [weight](crate::DataSize::weight) of the data that an event has removed.
     event_garbage: i64,
 }
 
 impl Run {
     fn new(change: &Change, places: Range<usize>) -> Self {
-        let removed: i64 =
-            change.events[places.clone()].iter().map(|event| (-DataSize::step(event).weight()).max(0)).sum();
+        let garbage = |event: &Event| {
+            Some(weight_left_by(event.previous.as_ref()?, Some(&event.kv).filter(|_| event.kind == EventKind::Put)))
+        };
+        let removed: i64 = change.events[places.clone()].iter().filter_map(garbage).sum();
         let event_garbage = (removed + places.len() as i64 / 2) / places.len() as i64;
         Self { revision: change.revision, events: Arc::clone(&change.events), places, event_garbage }
     }
@@ -271,7 +273,7 @@ impl Memtable {
         (0..).map_while(|place| self.runs.get(place)).take_while(move |run| run.revision <= at)
     }
 
-    /// Approximate [weight](DataSize::weight) of the data that the runs have removed from a range.
+    /// Approximate [weight](crate::DataSize::weight) of the data that the runs have removed from a range.
     pub(crate) fn garbage_within(&self, range: &KeyRange) -> i64 {
         self.runs(Revision::new(i64::MAX)).map(|run| run.garbage_within(range)).sum()
     }

@@ -21,4 +21,9 @@ impl ReaderId {
     pub fn at_address(self, number: u64) -> Self {
         Self { address: Some(number), ..self }
     }
+
+    /// Whether both readers are the same client. With authentication, the address makes no difference.
+    pub(crate) fn is_same_client(&self, other: &Self) -> bool {
+        self.user == other.user && (!self.user.is_empty() || self.address == other.address)
+    }
 }

@@ -2,8 +2,8 @@
 //!
 //! Their readers take turns. A scan starts at the revision of one reader, so no reader can keep the scans away from the revisions of the others.
 //!
-//! A scan that reads previous versions can take long: one change can have very many. So each reader has at most one scan in progress, another
-//! reader can have one beside it, and readers share only scans without previous versions.
+//! A scan that reads previous versions can take long: one change can have very many. So each client has at most one scan in progress, another
+//! client can have one beside it, and readers share only scans without previous versions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -60,7 +60,7 @@ impl ScanQueue {
             return None;
         }
         let later = self.by_reader.range((Bound::Excluded(self.last.clone()), Bound::Unbounded));
-        let (reader, own) = later.chain(&self.by_reader).find(|(reader, _)| !self.scanning.contains(*reader))?;
+        let (reader, own) = later.chain(&self.by_reader).find(|(reader, _)| !self.is_scanning(reader.as_ref()))?;
         let (from, _) = own.first()?;
         let mut watchers: Vec<Waiting> = own.iter().take(count).copied().collect();
         if !watchers.iter().any(|(_, key)| needs_previous(*key)) {
@@ -73,8 +73,32 @@ impl ScanQueue {
         Some((reader.clone(), watchers))
     }
 
+    /// Whether the client of a reader has a scan in progress.
+    fn is_scanning(&self, reader: Option<&ReaderId>) -> bool {
+        self.scanning.iter().any(|scanning| match (scanning, reader) {
+            (Some(scanning), Some(reader)) => scanning.is_same_client(reader),
+            (scanning, reader) => scanning.is_none() && reader.is_none(),
+        })
+    }
+
     /// Records the end of a reader's scan.
     pub(crate) fn end_turn(&mut self, reader: Option<&ReaderId>) {
         self.scanning.retain(|scanning| scanning.as_ref() != reader);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_user_has_one_scan_for_all_its_addresses() {
+        for (user, scans) in [("eve", 1), ("", 2)] {
+            let mut queue = ScanQueue::default();
+            for address in 0..2 {
+                queue.insert(Some(ReaderId::of_user(user).at_address(address)), (Revision::FIRST, Key::LOWEST));
+            }
+            assert_eq!(std::iter::from_fn(|| queue.next_turn(1, |_| true)).count(), scans, "{user:?}");
+        }
     }
 }

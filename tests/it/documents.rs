@@ -164,9 +164,12 @@ const BOUNDS: &[(&str, &str, &[&str])] = &[
     ),
     ("watchers of one user", "src/api/grpc/watch.rs", &["USER_WATCHERS_MAX: usize = 50_000;"]),
     (
-        "memory for the keys that streams and waiting requests of one user follow | 256 MiB",
+        "memory for the keys that streams and waiting requests of one user follow | 256 MiB in each namespace, and 768 MiB in all",
         "src/node/followed_keys.rs",
-        &["BYTES_MAX: usize = if cfg!(test) { 1024 * 1024 } else { 256 * 1024 * 1024 };"],
+        &[
+            "BYTES_MAX: usize = if cfg!(test) { 1024 * 1024 } else { 256 * 1024 * 1024 };",
+            "TOTAL_BYTES_MAX: usize = 3 * BYTES_MAX;",
+        ],
     ),
     (
         "messages of more than 256 KiB that the member converts from or to JSON at a time | 6, and 1",
@@ -243,14 +246,10 @@ const BOUNDS: &[(&str, &str, &[&str])] = &[
         "src/node/request_size.rs",
         &["LONG: i64 = if cfg!(test) { 3 } else { 1_000 };"],
     ),
-    (
-        "messages in a work queue | 100,000, and 128 MiB",
-        "src/node/coordination/queues.rs",
-        &["MESSAGES_MAX: i64 = 100_000;", "MESSAGES_KIB_MAX: i64 = 128 * 1024;"],
-    ),
+    ("messages in a work queue | 100,000", "src/node/coordination/queues.rs", &["MESSAGES_MAX: i64 = 100_000;"]),
     (
         "what one operation of `/v1` reads to change something | 500,000 keys",
-        "src/state/read/range.rs",
+        "src/state/budget.rs",
         &["COST_MAX: usize = if cfg!(test) { 1_000 } else { 500_000 };"],
     ),
     (
@@ -359,14 +358,19 @@ const BOUNDS: &[(&str, &str, &[&str])] = &[
         &["GARBAGE_MAX: i64 = if cfg!(test) { 5 } else { 200_000 };"],
     ),
     (
+        "deleted data that the store has not removed yet, in the ranges that one user other than root may change | 300,000 keys",
+        "src/node/request_size.rs",
+        &["OWN_GARBAGE_MAX: i64 = GARBAGE_MAX + GARBAGE_MAX / 2;"],
+    ),
+    (
         "ranges of a writing transaction with `count_only`, or with more keys than their limit, if its user is not root | 66",
         "src/state/apply/txn.rs",
         &["COUNT_COST: usize = COST_MAX / 100;"],
     ),
     (
-        "messages and loans in a work queue from which consumers take | 250,000, and 256 MiB",
-        "src/state/apply/queues.rs",
-        &["{ 250_000 }, kib: 256 * 1024"],
+        "messages and loans in a work queue from which consumers take | 320,000",
+        "src/state/apply/available_messages.rs",
+        &["QUEUE_COST_MAX: usize = COMMAND_COST_MAX - COMMAND_COST_MAX / 5;"],
     ),
     (
         "what one operation of `/v1` reads to change something | 500,000 keys, counted in the same way. If its user is not root: 250,000",
@@ -378,8 +382,13 @@ const BOUNDS: &[(&str, &str, &[&str])] = &[
     ),
     (
         "all the work of one write, if its user is not root | 400,000",
-        "src/state/apply/budget.rs",
-        &["COMMAND_COST_MAX: usize = COST_MAX - COST_MAX / 5;", "DELETE_COST: usize = 3;"],
+        "src/state/budget.rs",
+        &[
+            "COMMAND_COST_MAX: usize = COST_MAX - COST_MAX / 5;",
+            "DELETE_COST: usize = 3;",
+            "DETACH_COST: usize = 5;",
+            "DELETED_KEY_BYTES: usize = 48;",
+        ],
     ),
     (
         "data attached to a lease | 20,000 keys and 100,000 KiB",
@@ -411,9 +420,9 @@ const BOUNDS: &[(&str, &str, &[&str])] = &[
     ),
     ("parties of a latch or a cyclic barrier | 65,536", "recipes/sync/latch.rs", &["COUNT_MAX: u32 = 65_536;"]),
     (
-        "keys in all queues of locks, semaphores and elections in which requests of one user wait at one member | 500,000",
+        "keys in all queues of locks, semaphores and elections in which requests of one user wait at one member | 250,000",
         "src/node/claims/local_contenders.rs",
-        &["USER_WEIGHT_MAX: i64 = if cfg!(test) { 10_000 } else { 500_000 };"],
+        &["USER_WEIGHT_MAX: i64 = if cfg!(test) { 10_000 } else { 250_000 };"],
     ),
     (
         "keys in the queue",
@@ -435,6 +444,11 @@ const BOUNDS: &[(&str, &str, &[&str])] = &[
         "steps to check a configuration against its schema | 1,000,000",
         "src/schema/work_limits.rs",
         &["STEPS_MAX: usize = 1_000_000;"],
+    ),
+    (
+        "time and memory for one check of a schema | 10 s, 768 MiB",
+        "src/schema/child_process.rs",
+        &["TIME_MAX: Duration = Duration::from_secs(10);", "MEMORY_MIB_MAX: usize = 768;"],
     ),
     (
         "expanded aliases of an import of configurations in YAML | 50,000 values, 2 MiB",

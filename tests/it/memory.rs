@@ -1,7 +1,10 @@
-//! Memory of an idle member.
+//! Memory of an idle member, and of a member that checks a schema.
 
 use std::time::Duration;
 
+use serde_json::{Map, json};
+
+use crate::cluster::http::request;
 use crate::server::{Server, fresh};
 
 /// Limit in KiB: twice the measured memory of an idle member. Unused statistics would add 32 MiB, and huge pages 23
@@ -25,4 +28,31 @@ async fn an_idle_member_holds_little_memory() {
         } {}
     });
     assert!(settled.await.is_ok(), "an idle member holds {held} KiB");
+}
+
+/// The library visits each order of the anchors, and keeps data for each. No counter of steps reaches that work.
+#[tokio::test]
+async fn a_schema_that_needs_endless_memory_does_not_end_the_member() {
+    let (_folder, data) = fresh();
+    let server = Server::start(&data, &[]);
+    let send = async |method, path: &str, body: String| {
+        request(&server.url, method, &format!("/v1/configs/shop/prod/{path}"), "", &body).await.unwrap()
+    };
+    let written = send("PUT", "draft/size", "7".to_owned()).await;
+    assert!(written.status < 300, "{}", written.body);
+    let publish = async |schema: serde_json::Value| {
+        assert_eq!(send("PUT", "schema", schema.to_string()).await.status, 204);
+        send("POST", "releases", "{}".to_owned()).await
+    };
+    let references: Map<_, _> = (0..14).map(|at| (at.to_string(), json!({"$ref": format!("#a{at}")}))).collect();
+    let anchor = |inner, at| json!({"$anchor": format!("a{at}"), "dependentSchemas": {"z": inner}});
+    let anchors = (0..14).fold(json!({"dependentSchemas": references}), anchor);
+    let endless = publish(json!({"unevaluatedProperties": false, "dependentSchemas": {"z": anchors}})).await;
+    let detail = endless.body["detail"].to_string();
+    assert!(detail.contains("MiB of memory") || detail.contains("took too long"), "{detail}");
+    assert!(server.own_memory_kib() < 10 * IDLE_KIB_MAX);
+
+    let refused = publish(json!({"properties": {"size": {"const": 0}}})).await;
+    assert_eq!(refused.body["errors"][0]["pointer"], "/size", "{}", refused.body);
+    assert_eq!(publish(json!({"required": ["size"]})).await.status, 201);
 }

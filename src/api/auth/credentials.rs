@@ -60,9 +60,18 @@ impl Credentials {
         Self::new(token, extensions.get::<ClientCertificate>(), extensions.get(), extensions.get())
     }
 
-    /// Reads the token in the head of a request of any API. Returns `None` if the request has none.
-    pub(crate) fn of_head(headers: &HeaderMap) -> Option<Self> {
-        Some(Self::new(Some(token_in(headers)?.into_owned()), None, None, None))
+    /// Reads the JSON Web Token in the head of a request of any API. Returns `None` if the request has none.
+    pub(crate) fn of_signed_token(headers: &HeaderMap) -> Option<Self> {
+        let token = token_in(headers).filter(|token| token.matches('.').count() == 2)?;
+        Some(Self::new(Some(token.into_owned()), None, None, None))
+    }
+
+    /// Checks the credentials, and returns the [name](Identity::client) of their user. It chooses the account of the request, and grants nothing.
+    pub(crate) async fn checked_user(&self, handle: &Handle, access_tokens: Option<&AccessTokens>) -> Option<String> {
+        match self.token_grant(handle, access_tokens).await {
+            Some(token_grant) => Some(token_grant.ok()?.identity.client().into_owned()),
+            None => Some(self.identify(handle).await.ok()?.client().into_owned()),
+        }
     }
 
     /// The [name](Identity::client) of the user whom the head of a request of any API names, if this member can tell the user without

@@ -1,7 +1,7 @@
 //! The pools of memory in which a request counts. With authentication, each user has its own pools at each address. So
 //! no other client can fill them, even on the same connection.
 //!
-//! A request counts for a user from its head on, if this member already knows its credentials. Other requests count in
+//! A request counts for a user from its head on, if this member knows its credentials or checks them first. Other requests count in
 //! the anonymous pools of the address, and move when a handler identifies their user. Anonymous clients can fill these
 //! pools. So each connection has a few passes: a small request with a pass is served even then.
 

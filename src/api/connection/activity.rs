@@ -47,8 +47,8 @@ struct Inner {
     /// After a refusal, its holder has the next token checked.
     token_turn: Semaphore,
     passes: Arc<Semaphore>,
-    /// Its holder checks the token of a refused request.
-    late_check: Arc<Semaphore>,
+    /// Its holder checks the token of a request before the request counts in a pool.
+    early_check: Arc<Semaphore>,
     task: OnceLock<AbortHandle>,
 }
 
@@ -89,7 +89,7 @@ impl Activity {
             has_bad_token: AtomicBool::new(false),
             token_turn: Semaphore::new(1),
             passes: Arc::new(Semaphore::new(PASSES)),
-            late_check: Arc::new(Semaphore::new(1)),
+            early_check: Arc::new(Semaphore::new(1)),
             task: OnceLock::new(),
         }))
     }
@@ -106,9 +106,9 @@ impl Activity {
         Arc::clone(&self.0.passes).try_acquire_owned().ok()
     }
 
-    /// The right to check the token of a refused request. `None`: another request has it.
-    pub(crate) fn late_check(&self) -> Option<OwnedSemaphorePermit> {
-        Arc::clone(&self.0.late_check).try_acquire_owned().ok()
+    /// The right to check the token of a request before the request counts in a pool. `None`: another request has it.
+    pub(crate) fn early_check(&self) -> Option<OwnedSemaphorePermit> {
+        Arc::clone(&self.0.early_check).try_acquire_owned().ok()
     }
 
     /// Whether requests are in progress.

@@ -12,6 +12,7 @@ use std::sync::{Arc, LazyLock};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use governor::{DefaultDirectRateLimiter, Quota, RateLimiter};
+use model::Identity;
 use tokio::time::Instant;
 
 use crate::connection::activity::{Activity, Priority};
@@ -34,11 +35,6 @@ pub(crate) fn may_warn() -> bool {
     static WARNINGS: LazyLock<DefaultDirectRateLimiter> =
         LazyLock::new(|| RateLimiter::direct(Quota::with_period(WARNING_INTERVAL).expect("some time")));
     WARNINGS.check().is_ok()
-}
-
-/// The name of the user or the subject in the name of a [client](model::Identity::client), for the log.
-fn name_in(client: &str) -> &str {
-    client.strip_prefix('\0').or_else(|| Some(client.split_once(':')?.1)).unwrap_or(client)
 }
 
 /// The client to which a connection belongs.
@@ -136,7 +132,10 @@ impl Shares {
             return;
         };
         if may_warn() {
-            tracing::warn!(user = name_in(&user), "connection limit reached: closed a connection of this user");
+            tracing::warn!(
+                user = Identity::name_in(&user),
+                "connection limit reached: closed a connection of this user"
+            );
         }
     }
 

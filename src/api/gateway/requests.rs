@@ -143,6 +143,7 @@ impl Reading {
             }
             match self.body.frame().await {
                 Some(Ok(frame)) => frame.data_ref().map_or((), |data| self.objects.push(data)),
+                Some(Err(error)) if RequestMemoryExceeded::is_cause_of(&error) => return Err(too_many_requests()),
                 // A client that disconnects in the middle needs no answer.
                 Some(Err(_)) => return Ok(None),
                 None if self.objects.is_empty() => return Ok(None),

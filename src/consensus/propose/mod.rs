@@ -9,16 +9,18 @@ pub(crate) mod forward;
 pub(crate) mod pending;
 pub(crate) mod submissions;
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use model::{MemberId, Term};
 use openraft::alias::CommittedLeaderIdOf;
 use openraft::errors::{ClientWriteError, ForwardToLeader};
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot, watch};
 use tokio::time::{Instant, timeout_at};
 
 use crate::handle::Handle;
+use crate::own_task::uncancelled;
 use crate::propose::admission::ProposalKind;
 use crate::propose::forward::{Forward, Forwarded};
 use crate::propose::submissions::Submission;
@@ -45,13 +47,35 @@ impl Handle {
     /// # Cancel safety
     ///
     /// Dropping the future does not revoke the entry, which may be applied.
-    pub async fn propose(&self, payload: Bytes, deadline: Instant) -> Result<Committed, ProposeError> {
+    pub fn propose(&self, payload: Bytes, deadline: Instant) -> impl Future<Output = Result<Committed, ProposeError>> {
+        self.propose_with_permit(payload, deadline, None)
+    }
+
+    /// Proposes a command like [`Handle::propose`]. A submitted entry holds `permit` until the proposal ends, even if the caller drops the future.
+    /// A dropped future does not submit the entry again.
+    ///
+    /// # Errors
+    ///
+    /// As [`Handle::propose`].
+    pub async fn propose_with_permit(
+        &self,
+        payload: Bytes,
+        deadline: Instant,
+        permit: Option<&Arc<OwnedSemaphorePermit>>,
+    ) -> Result<Committed, ProposeError> {
         let mut leadership = self.leadership();
         loop {
-            let known = *leadership.borrow_and_update();
-            let answered = match known {
-                Leadership::Follower { leader } => self.propose_there(leader, payload.clone(), deadline).await,
-                Leadership::Leader { .. } | Leadership::None => self.propose_here(payload.clone(), deadline).await,
+            let (known, payload) = (*leadership.borrow_and_update(), payload.clone());
+            let answered = match permit.cloned() {
+                None => self.propose_once(known, payload, deadline).await,
+                Some(permit) => {
+                    let handle = self.clone();
+                    uncancelled(async move {
+                        let _permit = permit;
+                        handle.propose_once(known, payload, deadline).await
+                    })
+                    .await
+                }
             };
             match answered {
                 Err(ProposeError::NoLeader | ProposeError::NotLeader(_)) => {
@@ -59,6 +83,14 @@ impl Handle {
                 }
                 answered => return answered,
             }
+        }
+    }
+
+    /// Submits a proposal to the `known` leader in the first poll, and waits for the reply.
+    async fn propose_once(&self, known: Leadership, payload: Bytes, deadline: Instant) -> ProposeResult {
+        match known {
+            Leadership::Follower { leader } => self.propose_there(leader, payload, deadline).await,
+            Leadership::Leader { .. } | Leadership::None => self.propose_here(payload, deadline).await,
         }
     }
 

@@ -17,7 +17,7 @@ use bytes::Bytes;
 use consensus::beside_other_tasks;
 use model::{AuthCommand, Command, Identity, KeyRange, LeaseId, Permission, ROOT, Rejection, Revision, Right, Rights};
 use recipes::names::notified_session;
-use state::{Auth, User};
+use state::{Auth, DataSize, User};
 use tokio::time::timeout;
 
 use crate::auth::authentication::Tokens;
@@ -57,7 +57,7 @@ impl AccessControl<'_> {
     /// connections of earlier logins use up no limit of the present ones.
     fn with_tenant(self, identity: Identity) -> Identity {
         let since = self.current().logins_since(&identity.user).filter(|since| *since <= identity.auth_revision);
-        Identity { user_tenant: Some(format!("{}:{}", since.unwrap_or_default(), identity.user)), ..identity }
+        identity.with_logins_since(since.unwrap_or_default())
     }
 
     /// The user of a token that this member already knows. Does not wait and verifies no signature. Use it for limits, never to grant access.
@@ -274,7 +274,11 @@ impl AccessControl<'_> {
         if rights.is_all() {
             return Ok(());
         }
-        self.handle.context().reader.permit_renewal(lease, identity, rights)
+        let reader = &self.handle.context().reader;
+        let permit = || reader.permit_renewal(lease, identity, rights);
+        // The check of a large lease can take a millisecond, and one request can cause thousands of checks.
+        let is_large = reader.size_on_lease(lease).weight() > DataSize::SMALL_LEASE_WEIGHT_MAX;
+        if is_large { beside_other_tasks(permit) } else { permit() }
     }
 
     /// Users and roles in the local state.
@@ -413,5 +417,5 @@ impl AccessControl<'_> {
 /// Checks the right to read all keys of a lease. For the notice to a session, the right to the session's record decides.
 pub(crate) fn may_list_keys(rights: &Rights, lease: LeaseId, keys: &BTreeSet<Bytes>) -> Result<(), Rejection> {
     let is_notice = |key: &Bytes| notified_session(key, lease).is_some_and(|record| keys.contains(&record));
-    if rights.beyond(&[Right::Read], keys).all(is_notice) { Ok(()) } else { Err(Rejection::PermissionDenied) }
+    if rights.beyond(&[Right::Read], keys, |_| {}).all(is_notice) { Ok(()) } else { Err(Rejection::PermissionDenied) }
 }

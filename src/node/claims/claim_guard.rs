@@ -4,10 +4,8 @@
 //! same session has requested it again meanwhile, here or at another member; the log decides that (`recipes::GiveUpExtent`). A claim that existed
 //! before the request stays. So does the claim of a request that may arrive again.
 
-use std::pin::Pin;
-use std::task::{Context, Poll};
-
 use bytes::Bytes;
+use consensus::uncancelled;
 use futures::future::BoxFuture;
 use model::{Identity, LeaseId, Revision};
 use recipes::sync::{ArriveOutcome, EnterOutcome, NominateOutcome};
@@ -163,41 +161,13 @@ impl Locks<'_> {
         proposed: BoxFuture<'static, Result<(Revision, O), Error>>,
     ) -> Result<(Revision, O, ClaimGuard), Error> {
         let gives_back = gives_back.filter(|_| self.handle.request().is_none());
-        let pending =
-            PendingClaim { proposed: Some(proposed), handle: self.handle.clone(), gives_back: gives_back.clone() };
-        let (revision, outcome) = pending.await?;
-        let guard = ClaimGuard::of(self.handle, gives_back, &outcome);
-        Ok((revision, outcome, guard))
-    }
-}
-
-/// Proposed request without an answer. If it is dropped, a new task waits for the outcome and gives up the new claim.
-struct PendingClaim<O: ClaimingOutcome + Send + 'static> {
-    proposed: Option<BoxFuture<'static, Result<(Revision, O), Error>>>,
-    handle: Handle,
-    gives_back: Option<GiveBack>,
-}
-
-impl<O: ClaimingOutcome + Send + 'static> Future for PendingClaim<O> {
-    type Output = Result<(Revision, O), Error>;
-
-    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
-        let proposed = self.proposed.as_mut().expect("a future is not polled after it was ready");
-        let answer = std::task::ready!(proposed.as_mut().poll(context));
-        self.proposed = None;
-        Poll::Ready(answer)
-    }
-}
-
-impl<O: ClaimingOutcome + Send + 'static> Drop for PendingClaim<O> {
-    fn drop(&mut self) {
-        let Some(proposed) = self.proposed.take() else { return };
-        let (handle, gives_back) = (self.handle.clone(), self.gives_back.clone());
-        tokio::spawn(async move {
-            if let Ok((_, outcome)) = proposed.await {
-                drop(ClaimGuard::of(&handle, gives_back, &outcome));
-            }
-        });
+        let handle = self.handle.clone();
+        uncancelled(async move {
+            let (revision, outcome) = proposed.await?;
+            let guard = ClaimGuard::of(&handle, gives_back, &outcome);
+            Ok((revision, outcome, guard))
+        })
+        .await
     }
 }
 

@@ -10,21 +10,20 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
-use std::ops::Bound;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use consensus::beside_other_tasks;
 use model::{Event, EventKind, KeyRange, LeaseId, RangeRequest, Revision};
 use recipes::{Place, Queue, SemaphoreLimit, sharers};
-use state::{DataSize, ReadError, Reader};
+use state::{DataSize, PrefixSearch, ReadError, Reader};
 
 use crate::claims::contender_limit::check_lines;
 use crate::request_size::has_few_keys;
 
 /// Maximum [weight](DataSize::weight) of all lines that are followed for one user. It bounds their memory, the work for one change, and the time to
 /// read them again.
-pub(crate) const USER_WEIGHT_MAX: i64 = if cfg!(test) { 10_000 } else { 500_000 };
+pub(crate) const USER_WEIGHT_MAX: i64 = if cfg!(test) { 10_000 } else { 250_000 };
 
 /// Minimum growth of the lines between two checks of that limit, because a check visits all lines.
 const CHECKED_AFTER: i64 = USER_WEIGHT_MAX / 16;
@@ -231,22 +230,20 @@ impl LocalContenders {
         self.seen = revision;
     }
 
-    /// Follows one event of `revision`; adds the prefixes whose positions may have changed to `touched`.
-    pub(crate) fn follow(&mut self, event: &Event, revision: Revision, touched: &mut BTreeSet<Bytes>) {
+    /// Follows one event of `revision`; adds the prefixes whose positions may have changed to `touched`. `search` is that of the batch.
+    pub(crate) fn follow(
+        &mut self,
+        event: &Event,
+        revision: Revision,
+        search: &mut PrefixSearch,
+        touched: &mut BTreeSet<Bytes>,
+    ) {
         let key = &event.kv.key;
         if let Some(at) = self.limits.get_mut(key).filter(|at| revision > at.as_of) {
             at.limit = (event.kind == EventKind::Put).then(|| SemaphoreLimit::read(&event.kv.value));
             touched.insert(at.line.clone());
         }
-        // The followed prefixes of this key, the longest first. Each step goes back by one slash at least.
-        let mut rest = &key[..];
-        while let Some((prefix, line)) = last_up_to(&mut self.by_prefix, rest) {
-            if !rest.starts_with(prefix) {
-                let common = prefix.iter().zip(rest).take_while(|(a, b)| a == b).count();
-                rest = &rest[..common];
-                continue;
-            }
-            rest = &rest[..prefix.len() - 1];
+        let follow = |prefix: &Bytes, line: &mut Contenders| {
             if revision > line.as_of {
                 let growth = DataSize::step(event).weight();
                 line.weight += growth;
@@ -255,14 +252,9 @@ impl LocalContenders {
                     touched.insert(prefix.clone());
                 }
             }
-        }
+        };
+        search.visit(&mut self.by_prefix, key, |_| (), follow);
     }
-}
-
-/// The last line that does not come after the part of `key` up to its last slash.
-fn last_up_to<'l>(lines: &'l mut BTreeMap<Bytes, Contenders>, key: &[u8]) -> Option<(&'l Bytes, &'l mut Contenders)> {
-    let slash = key.iter().rposition(|byte| *byte == b'/')?;
-    lines.range_mut::<[u8], _>((Bound::Unbounded, Bound::Included(&key[..=slash]))).next_back()
 }
 
 impl Contenders {

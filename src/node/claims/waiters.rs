@@ -9,6 +9,8 @@
 //! loss is no longer followed.
 //!
 //! The lines of one user have a limit. Beyond it, the task closes the channels of the user's claims in the heaviest lines.
+//!
+//! The task answers the requests of all users in their order, and may read long lines for each. So the queued requests of one user have a limit too.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,13 +21,14 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
-use consensus::{beside_other_tasks, send_to_shared};
-use model::{AppliedBatch, Event, EventKind, LeaseId, Revision};
+use consensus::{beside_other_tasks, in_own_task, send_to_shared};
+use futures::FutureExt;
+use model::{AppliedBatch, Event, EventKind, KeyRange, LeaseId, Revision};
 use recipes::{ClaimStatus, Place};
-use state::Reader;
-use tokio::sync::{mpsc, oneshot, watch as latest};
+use state::{PrefixSearch, Reader};
+use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot, watch as latest};
 use tokio::task::yield_now;
-use tokio::time::{Instant, MissedTickBehavior, interval};
+use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 
 use crate::claims::local_contenders::{FollowedClaim, LocalContenders};
 use crate::claims::session_feed::{SessionFeed, SessionFeeds};
@@ -33,11 +36,21 @@ use crate::context::Context;
 use crate::error::{Error, Unavailable};
 use crate::handle::KEYS_AT_ONCE;
 use crate::inbox::{Fact, FactReceiver};
+use crate::keyed_semaphore::KeyedSemaphore;
 use crate::metrics::Metrics;
 use crate::tasks::Tasks;
 
 /// Maximum number of queued requests for the task.
 const REQUESTS_MAX: usize = 4096;
+
+/// Maximum weight of the lines in the queued requests of one user, with authentication. One request always fits.
+const QUEUED_WEIGHT_MAX: u32 = if cfg!(test) { 1_000 } else { 20_000 };
+
+/// Weight of each of these lines in addition to its estimate, which lacks the edges.
+const LINE_WEIGHT: i64 = 100;
+
+/// Duration of an answer after which its user pauses for the same time.
+const LONG_ANSWER: Duration = Duration::from_millis(5);
 
 /// Number of waiting claims at the front that are notified of each move at once; the others are notified once a second.
 const NOTIFIED_AT_ONCE: usize = 16;
@@ -89,22 +102,57 @@ pub(crate) enum NotifyOn {
 }
 
 enum Request {
-    Claim { claim: ClaimToWatch, answer: oneshot::Sender<Result<ClaimWatch, Error>> },
-    Session { lease: LeaseId, answer: oneshot::Sender<SessionFeed> },
+    Claim {
+        claim: ClaimToWatch,
+        answer: oneshot::Sender<Result<ClaimWatch, Error>>,
+        turn: Option<OwnedSemaphorePermit>,
+    },
+    Session {
+        lease: LeaseId,
+        answer: oneshot::Sender<SessionFeed>,
+    },
 }
 
 /// Handle of the task.
 #[derive(Clone, Debug)]
 pub(crate) struct WaitersHandle {
     requests: mpsc::Sender<Request>,
+    /// The [weight](QUEUED_WEIGHT_MAX) that each user may still add to the requests.
+    turns: Arc<KeyedSemaphore>,
+    reader: Reader,
 }
 
 impl WaitersHandle {
     /// Follows a claim.
     pub(crate) async fn watch(&self, claim: ClaimToWatch) -> Result<ClaimWatch, Error> {
+        if claim.claim.user.is_empty() {
+            return self.ask(claim, None).await;
+        }
+        let (turns, weight) = (self.turns.of(claim.claim.user.as_bytes()), self.queued_weight(&claim.claim));
+        if let Ok(turn) = Arc::clone(&turns).try_acquire_many_owned(weight) {
+            return self.ask(claim, Some(turn)).await;
+        }
+        let handle = self.clone();
+        let in_turn = async move { handle.ask(claim, turns.acquire_many_owned(weight).await.ok()).await };
+        // On the heap, because each request has this future.
+        Box::pin(in_own_task(in_turn)).await
+    }
+
+    async fn ask(&self, claim: ClaimToWatch, turn: Option<OwnedSemaphorePermit>) -> Result<ClaimWatch, Error> {
         let (answer, answered) = oneshot::channel();
-        send_to_shared(&self.requests, Request::Claim { claim, answer }).await.map_err(|_| Unavailable::Stopped)?;
+        let request = Request::Claim { claim, answer, turn };
+        send_to_shared(&self.requests, request).await.map_err(|_| Unavailable::Stopped)?;
         answered.await.map_err(|_| Unavailable::Stopped)?
+    }
+
+    /// The part of [`QUEUED_WEIGHT_MAX`] that a request for this claim takes.
+    fn queued_weight(&self, claim: &FollowedClaim) -> u32 {
+        let weight_of = |place: &Place| {
+            let line = KeyRange::prefix(place.line().clone());
+            LINE_WEIGHT + self.reader.size_within(&line).weight() + self.reader.garbage_within(&line)
+        };
+        let weight: i64 = claim.places.iter().map(weight_of).sum();
+        u32::try_from(weight).map_or(QUEUED_WEIGHT_MAX, |weight| weight.min(QUEUED_WEIGHT_MAX))
     }
 
     /// Opens a feed of a session. It begins at a revision before the answer.
@@ -150,6 +198,8 @@ pub(crate) fn spawn(context: &Context, facts: FactReceiver, tasks: &mut Tasks) -
 /// The task and its handle.
 fn waiters(reader: Reader, metrics: Arc<Metrics>, facts: FactReceiver) -> (WaitersHandle, Waiters) {
     let (sender, requests) = mpsc::channel(REQUESTS_MAX);
+    let turns = Arc::new(KeyedSemaphore::new(QUEUED_WEIGHT_MAX as usize));
+    let handle = WaitersHandle { requests: sender, turns, reader: reader.clone() };
     let waiters = Waiters {
         contenders: LocalContenders::default(),
         waiters: BTreeMap::new(),
@@ -162,7 +212,7 @@ fn waiters(reader: Reader, metrics: Arc<Metrics>, facts: FactReceiver) -> (Waite
         facts,
         requests,
     };
-    (WaitersHandle { requests: sender }, waiters)
+    (handle, waiters)
 }
 
 impl Waiters {
@@ -216,10 +266,18 @@ impl Waiters {
         }
     }
 
-    /// Answers a request. The answer is dropped if the client has gone.
+    /// Answers a request, unless its client has gone.
     fn answer(&mut self, request: Request) {
         match request {
-            Request::Claim { claim, answer } => drop(answer.send(self.register(claim))),
+            Request::Claim { answer, .. } if answer.is_closed() => {}
+            Request::Claim { claim, answer, turn } => {
+                let begun = Instant::now();
+                drop(answer.send(self.register(claim)));
+                let duration = begun.elapsed();
+                if let Some(turn) = turn.filter(|_| duration >= LONG_ANSWER) {
+                    tokio::spawn(sleep(duration).map(|()| drop(turn)));
+                }
+            }
             Request::Session { lease, answer } => drop(answer.send(self.feeds.open(lease))),
         }
     }
@@ -297,10 +355,10 @@ impl Waiters {
         if self.contenders.by_prefix.is_empty() {
             return;
         }
-        let mut touched = BTreeSet::new();
+        let (mut search, mut touched) = (PrefixSearch::new(Some(b'/')), BTreeSet::new());
         for change in &batch.changes {
             for event in change.events.iter() {
-                self.contenders.follow(event, change.revision, &mut touched);
+                self.contenders.follow(event, change.revision, &mut search, &mut touched);
                 if let Some(gone) = event.previous.as_ref().filter(|_| is_end(event))
                     && let Some(claims) = self.by_key.get(&gone.key)
                 {

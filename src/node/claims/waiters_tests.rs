@@ -1,8 +1,6 @@
 //! Waiters with a state machine whose changes arrive late.
 
-use model::{
-    Command, DeleteRequest, Identity, KeyRange, LogId, LogIndex, Op, Proposal, PutRequest, Rejection, Term, TxnRequest,
-};
+use model::{Command, DeleteRequest, Identity, LogId, LogIndex, Op, Proposal, PutRequest, Rejection, Term, TxnRequest};
 use recipes::{PLACES_MAX, contender_key};
 use state::{Machine, MemoryPlace, Payload};
 
@@ -155,6 +153,28 @@ async fn a_claim_on_too_many_contenders_is_refused() {
     let refused = handle.watch(on(&lines)).await.map(|watched| watched.head);
     assert_eq!(refused, Err(Rejection::RequestTooLarge.into()));
     assert!(handle.watch(on(&lines[1..2])).await.is_ok());
+}
+
+/// The task can need a third of a second for each of these requests.
+#[tokio::test(start_paused = true)]
+async fn requests_for_a_long_line_do_not_queue_up_before_those_of_another_user() {
+    let (mut rig, handle, mut waiters) = prepare();
+    for number in 0..4 * QUEUED_WEIGHT_MAX {
+        rig.put(format!("/long/{number}"), 0);
+    }
+    let ask = |user: &str, prefix: &'static str| {
+        let mut asked = claim_on(vec![Place::Mutex { prefix: prefix.into() }], 1, Revision::FIRST);
+        asked.claim.user = user.to_owned();
+        assert!(handle.watch(asked).now_or_never().is_none(), "the client hangs up");
+    };
+    for _ in 0..3 {
+        ask("greedy", "/long/");
+        ask("other", "/short/");
+    }
+    assert_eq!(waiters.requests.len(), 1 + 3);
+    waiters.answer_queued(&mut None);
+    ask("greedy", "/long/");
+    assert_eq!(waiters.requests.len(), 1);
 }
 
 #[tokio::test]

@@ -111,6 +111,11 @@ impl Keys {
     }
 }
 
+/// The namespace in which a range begins; empty if it has none.
+fn namespace_in(range: &KeyRange) -> &[u8] {
+    namespace_of(range.start()).unwrap_or_default().0
+}
+
 fn bytes_of(kv: &KeyValue) -> usize {
     KEY_BYTES + kv.key.len() + kv.value.len()
 }
@@ -201,7 +206,7 @@ impl Handle {
         } else {
             None
         };
-        let mut memory = followed.reservation(caller.tenant());
+        let mut memory = followed.reservation(caller.tenant(), namespace_in(&range));
         // A user above the limit is refused before the work of the read.
         memory.grow(0).map_err(too_many_keys)?;
         let mut keys =
@@ -230,9 +235,9 @@ impl KeyFollower {
 
     /// Makes the follower independent of its client. It then has the rights of the member, and its memory counts for the namespace of its keys.
     pub(crate) fn for_member(self) -> Result<Self, Error> {
-        let namespace = namespace_of(self.range.start()).map_or(&[][..], |(namespace, _)| namespace);
+        let namespace = namespace_in(&self.range);
         let account = format!("/{}/", String::from_utf8_lossy(namespace));
-        let mut memory = self.handle.inner().followed_keys.reservation(&account);
+        let mut memory = self.handle.inner().followed_keys.reservation(&account, namespace);
         memory.grow(self.keys.bytes).map_err(too_many_keys)?;
         if let Some(stream) = &self.stream {
             stream.set_reader(ReaderId::of_user(&account));

@@ -20,21 +20,17 @@ use crate::sub_handles::Queues;
 /// Maximum number of messages from the hub that wait for the watching consumer. Beyond it, the stream continues from history.
 const QUEUED_MESSAGES: usize = 16;
 
-/// Maximum number of messages that clients send to a queue.
+/// Maximum number of messages that clients send to a queue. Each full KiB of a message counts as another one.
 pub const MESSAGES_MAX: i64 = 100_000;
-
-/// Maximum size of these messages in KiB.
-const MESSAGES_KIB_MAX: i64 = 128 * 1024;
 
 /// Longest wait for the store between two commands that move dead letters.
 const STORE_WAIT_MAX: Duration = Duration::from_secs(1);
 
 impl Queues<'_> {
-    /// Whether the queue with this prefix of messages has about [`MESSAGES_MAX`] messages or 128 MiB.
+    /// Whether the queue with this prefix of messages has about [`MESSAGES_MAX`] messages.
     #[must_use]
     pub fn is_full(self, messages: &Bytes) -> bool {
-        let data = self.handle.context().reader.size_within(&KeyRange::prefix(messages.clone()));
-        data.keys >= MESSAGES_MAX || data.kib >= MESSAGES_KIB_MAX
+        self.handle.context().reader.size_within(&KeyRange::prefix(messages.clone())).weight() >= MESSAGES_MAX
     }
 
     /// Takes the oldest available message, and waits for one at most for `wait`. Returns the store's revision and the outcome.

@@ -20,7 +20,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use consensus::{KeepaliveResult, Leadership, LeaseAuthority, LeaseLife, NotLeading, send_to_shared};
 use futures::future::BoxFuture;
-use model::{AppliedBatch, Command, LeaseChange, LeaseId, LogIndex, Rejection, Term};
+use model::{AppliedBatch, Command, Identity, LeaseChange, LeaseId, LogIndex, Rejection, Term};
 use state::{DataSize, Reader};
 use tokio::sync::{mpsc, oneshot, watch as latest};
 use tokio::time::{Instant, sleep_until};
@@ -270,10 +270,10 @@ impl Keeper {
             // These facts are older than the change of leadership.
             self.catch_up();
             if std::mem::replace(&mut self.led, term) == term {
-                self.table.resume(Instant::now(), self.grace, owners(&self.context.reader));
+                self.table.resume(Instant::now(), self.grace, tenants(&self.context.reader));
             } else {
                 self.context.metrics.leads_since_ms.store(self.context.proposer.wall_clock_ms(), Ordering::Relaxed);
-                self.table.promote(Instant::now(), self.grace, owners(&self.context.reader));
+                self.table.promote(Instant::now(), self.grace, tenants(&self.context.reader));
             }
         }
     }
@@ -358,7 +358,7 @@ impl Keeper {
         if self.leading.borrow().is_none() {
             return;
         }
-        self.table.queue_due(Instant::now(), owners(&self.context.reader));
+        self.table.queue_due(Instant::now(), tenants(&self.context.reader));
         self.revocations.resume(Instant::now());
         while self.revocations.has_room() {
             let Some(id) = self.table.next_expired() else { return };
@@ -369,12 +369,13 @@ impl Keeper {
     /// Adds the revocation of an expired lease to the line for its `weight`.
     fn revoke(&mut self, id: LeaseId, weight: i64) {
         let (Some(term), reader) = (*self.leading.borrow(), &self.context.reader) else { return };
-        let owner = owners(reader)(id);
+        let owner = reader.lease(id).map(|lease| lease.owner).unwrap_or_default();
         // The state may be ahead of the table, and have a new lease with this id. Its batch then replaces the expired lease.
         if reader.lease_granted_at(id).is_some_and(|at| at > self.told) {
             return self.table.retry_at(id, Instant::now() + RETRY_AFTER);
         }
-        let (proposer, line) = (Arc::clone(&self.context.proposer), Bytes::from(owner.clone()));
+        let (proposer, line) =
+            (Arc::clone(&self.context.proposer), Bytes::from(Identity::tenant_in(&owner).to_owned()));
         let expire = Command::LeaseExpire { id, stay: proposer.ids().lease(), owner };
         let revoke = async move { proposer.propose_in_term(term, expire, weight >= LONG).await.map(drop) };
         if weight >= LONG {
@@ -414,9 +415,9 @@ impl Keeper {
     }
 }
 
-/// Returns a function that finds the owner of a lease.
-fn owners(reader: &Reader) -> impl Fn(LeaseId) -> String {
-    move |id| reader.lease(id).map(|lease| lease.owner).unwrap_or_default()
+/// Returns a function that finds the tenant of a lease.
+fn tenants(reader: &Reader) -> impl Fn(LeaseId) -> String {
+    move |id| reader.lease(id).map(|lease| Identity::tenant_in(&lease.owner).to_owned()).unwrap_or_default()
 }
 
 #[cfg(test)]

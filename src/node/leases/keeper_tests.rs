@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use model::{Identity, KeyValue, LeaseId, PutRequest};
+use model::{Grant, Identity, KeyValue, LeaseId, PutRequest, Right, RightSet};
 use tokio::task::{JoinSet, yield_now};
 use tokio::time::{Instant, sleep};
 
@@ -149,6 +149,25 @@ async fn a_lease_whose_end_needs_a_turn_expires_and_can_be_revoked() {
         assert!(Instant::now() < deadline, "the lease shall expire");
         sleep(Duration::from_millis(5)).await;
     }
+    drop(handle);
+    node.stop().await.unwrap();
+}
+
+#[tokio::test]
+async fn the_leases_of_all_subjects_of_a_tenant_share_its_turns() {
+    let directory = tempfile::tempdir().unwrap();
+    let node = testing::start(directory.path().join("a")).await;
+    let handle = node.handle();
+    testing::enable_auth(&handle).await;
+    let line = async |subject: &str, prefix: &'static str, namespace| {
+        let grant = Grant::new(vec![(RightSet::of(&[Right::Write]), prefix.into())]).unwrap();
+        let identity = Identity::of_subject(subject.to_owned(), Arc::new(grant.of_tenant("issuer", namespace)));
+        let lease = handle.leases().grant(identity, LeaseId::NONE, 3600).await.unwrap().1;
+        super::tenants(&handle.context().reader)(lease)
+    };
+    let first = line("ann", "/a/", "a").await;
+    assert_eq!(first, line("bob", "/a/locks/", "a").await);
+    assert_ne!(first, line("ann", "/b/", "b").await);
     drop(handle);
     node.stop().await.unwrap();
 }

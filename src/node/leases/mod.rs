@@ -17,8 +17,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
-use consensus::{Leadership, LeaseLife, NotLeading};
-use model::{Command, Identity, KeyValue, LeaseId, LogIndex, MemberId, Rejection, Revision, Right};
+use consensus::{Leadership, LeaseLife, NotLeading, in_own_task, uncancelled};
+use model::{Command, Identity, KeyValue, LeaseId, LogIndex, MemberId, Rejection, Revision, Right, namespace_of};
 use recipes::config::Expect;
 use recipes::{OpenSession, PutExpiring, PutExpiringOutcome};
 use state::{LeaseInfo, Outcome};
@@ -31,6 +31,9 @@ use crate::sub_handles::{AccessControl, Leases};
 
 /// Largest TTL of a lease in seconds (etcd's figure).
 const LEASE_TTL_MAX: i64 = 9_000_000_000;
+
+/// Maximum number of concurrent calls of one tenant that ask the leader for the lives of leases. Each takes one of the streams that votes need too.
+pub(crate) const LIFE_CALLS_MAX: usize = 128;
 
 /// Time after which a leader that could not answer is asked again.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
@@ -111,11 +114,17 @@ impl Leases<'_> {
                 refused => Ok(refused.map(|_| None)),
             }
         };
-        let there = |leader, deadline| async move {
+        let there = |leader| async move {
             let is_checked = self.handle.auth().is_enabled();
             if is_checked {
+                // This can take longer than a call to the leader. A member that is always a second behind must still renew.
+                let deadline = Instant::now() + self.handle.inner().config.request_timeout();
                 Box::pin(context.consensus.read_index(deadline)).await.map_err(|_unconfirmed| NotLeading)?;
+                if *context.consensus.leadership().borrow() != (Leadership::Follower { leader }) {
+                    return Err(NotLeading);
+                }
             }
+            let deadline = Instant::now() + self.handle.inner().config.election_timeout;
             let checked_at = is_checked.then(|| self.applied());
             match self.is_renewable(identity, id) {
                 Ok(true) => context.consensus.renew_lease(leader, id, checked_at, deadline).await.map(Ok),
@@ -227,7 +236,8 @@ impl Leases<'_> {
         if !self.handle.context().reader.is_attached(kv.lease, &kv.key) {
             return Ok(None);
         }
-        Ok(self.lives(&[kv.lease], checked_at).await?.pop().flatten())
+        let (namespace, _) = namespace_of(&kv.key).unwrap_or_default();
+        Ok(self.lives(namespace, &[kv.lease], checked_at).await?.pop().flatten())
     }
 
     /// Returns the remaining lives of several leases, in their order. A life is `None` if its lease does not exist, or if the client
@@ -240,14 +250,31 @@ impl Leases<'_> {
         self.handle.confirm_reads().await?;
         let checked_at = self.applied();
         let permitted = |id: &LeaseId| if self.permit_ttl(identity, *id).is_ok() { *id } else { LeaseId::NONE };
-        self.lives(&ids.iter().map(permitted).collect::<Vec<_>>(), checked_at).await
+        self.lives(identity.tenant().as_bytes(), &ids.iter().map(permitted).collect::<Vec<_>>(), checked_at).await
     }
 
-    /// Asks for the remaining lives of leases by the leader's clock.
-    async fn lives(self, ids: &[LeaseId], checked_at: LogIndex) -> Result<Vec<Option<LeaseLife>>, Unavailable> {
+    /// Asks for the remaining lives of leases by the leader's clock. The call counts for a `tenant`, or for the namespace of a key.
+    async fn lives(
+        self,
+        tenant: &[u8],
+        ids: &[LeaseId],
+        checked_at: LogIndex,
+    ) -> Result<Vec<Option<LeaseLife>>, Unavailable> {
         let consensus = &self.handle.context().consensus;
         let here = |keeper: KeeperHandle| async move { keeper.lives(ids.to_vec(), Some(checked_at)).await };
-        let there = |leader, deadline| consensus.lease_lives(leader, ids.to_vec(), checked_at, deadline);
+        let there = |leader| {
+            let (inner, consensus, ids) = (self.handle.inner(), consensus.clone(), ids.to_vec());
+            let (calls, timeout) = (inner.life_calls.of(tenant), inner.config.election_timeout);
+            in_own_task(async move {
+                let permit = calls.acquire_owned().await;
+                // Many cancelled calls would close the connection to the leader, which all clients need.
+                uncancelled(async move {
+                    let _permit = permit;
+                    consensus.lease_lives(leader, ids, checked_at, Instant::now() + timeout).await
+                })
+                .await
+            })
+        };
         self.ask_authority(here, there).await
     }
 
@@ -267,7 +294,7 @@ impl Leases<'_> {
         self.handle.confirm_reads().await?;
         let checked_at = self.applied();
         let Some(keys) = self.keys_for(identity, id, with_keys)? else { return Ok(None) };
-        Ok(self.lives(&[id], checked_at).await?.pop().flatten().map(|life| (life, keys)))
+        Ok(self.lives(identity.tenant().as_bytes(), &[id], checked_at).await?.pop().flatten().map(|life| (life, keys)))
     }
 
     /// The local part of [`Self::time_to_live`]: the check, and the keys.
@@ -310,11 +337,11 @@ impl Leases<'_> {
         self.handle.context().reader.leases().into_iter().map(|(id, ..)| id).collect()
     }
 
-    /// Asks the leader's keeper: this member's own, or another one over the network.
+    /// Asks the leader's keeper: this member's own, or another one over the network. `there` waits for the leader for at most an election timeout.
     async fn ask_authority<T, Here, There>(
         self,
         here: impl Fn(KeeperHandle) -> Here,
-        there: impl Fn(MemberId, Instant) -> There,
+        there: impl Fn(MemberId) -> There,
     ) -> Result<T, Unavailable>
     where
         Here: Future<Output = Result<T, Unavailable>>,
@@ -328,10 +355,7 @@ impl Leases<'_> {
             leading.mark_unchanged();
             let asked = async {
                 match known {
-                    Leadership::Follower { leader } => {
-                        let soon = deadline.min(Instant::now() + self.handle.inner().config.election_timeout);
-                        there(leader, soon).await.map_err(Unavailable::from)
-                    }
+                    Leadership::Follower { leader } => there(leader).await.map_err(Unavailable::from),
                     Leadership::Leader { .. } => {
                         self.handle.context().consensus.ask_as_leader(|| here(self.handle.inner().keeper.clone())).await
                     }

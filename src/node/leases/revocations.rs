@@ -5,7 +5,7 @@
 //!
 //! Many *medium* revocations in a row would delay writes as much. They have a third line, in which several run together, also with pauses.
 //!
-//! An owner enters each of these two lines with only as many leases as can run together. So the owners take turns.
+//! A tenant enters each of these two lines with only as many leases as can run together. So the tenants take turns.
 
 use std::collections::BTreeMap;
 use std::future::ready;
@@ -53,9 +53,9 @@ pub(crate) struct Revocations {
     pause_end: Option<Instant>,
 }
 
-/// The permits of a line: those of each owner, and those of all owners together.
+/// The permits of a line: those of each tenant, and those of all tenants together.
 struct Line {
-    owners: KeyedSemaphore,
+    tenants: KeyedSemaphore,
     all: Arc<Semaphore>,
 }
 
@@ -105,27 +105,27 @@ impl Revocations {
     /// Adds the revocation of a lease of this [weight](state::DataSize::weight).
     pub(crate) fn add_medium(
         &mut self,
-        owner: &Bytes,
+        tenant: &Bytes,
         id: LeaseId,
         weight: i64,
         revoke: impl Future<Output = Result<(), Error>> + Send + 'static,
     ) {
         let weight = u32::try_from(weight).unwrap_or(u32::MAX).min(MEDIUM_WEIGHT_MAX);
         self.count_weighed(weight);
-        let turn = self.medium.turn(owner, weight);
+        let turn = self.medium.turn(tenant, weight);
         self.add_paced(id, turn, revoke, ready(()));
     }
 
     /// Adds a long revocation. The next one waits for `flushed`: if it filled a memtable during a flush, all writes would wait for the disk.
     pub(crate) fn add_long(
         &mut self,
-        owner: &Bytes,
+        tenant: &Bytes,
         id: LeaseId,
         revoke: impl Future<Output = Result<(), Error>> + Send + 'static,
         flushed: impl Future<Output = ()> + Send + 'static,
     ) {
         self.count_weighed(MEDIUM_WEIGHT_MAX);
-        let turn = self.long.turn(owner, 1);
+        let turn = self.long.turn(tenant, 1);
         self.add_paced(id, turn, revoke, flushed);
     }
 
@@ -166,12 +166,12 @@ impl Revocations {
 
 impl Line {
     fn new(permits: usize) -> Self {
-        Self { owners: KeyedSemaphore::new(permits), all: Arc::new(Semaphore::new(permits)) }
+        Self { tenants: KeyedSemaphore::new(permits), all: Arc::new(Semaphore::new(permits)) }
     }
 
-    /// Waits for the permits of an owner, and then for those of the line.
-    fn turn(&self, owner: &Bytes, permits: u32) -> impl Future<Output = Turn> + use<> {
-        let (own, all) = (self.owners.of(owner), Arc::clone(&self.all));
+    /// Waits for the permits of a tenant, and then for those of the line.
+    fn turn(&self, tenant: &Bytes, permits: u32) -> impl Future<Output = Turn> + use<> {
+        let (own, all) = (self.tenants.of(tenant), Arc::clone(&self.all));
         async move { Ok([own.acquire_many_owned(permits).await?, all.acquire_many_owned(permits).await?]) }
     }
 }
@@ -233,19 +233,19 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn owners_take_turns_with_their_medium_and_long_revocations() {
+    async fn tenants_take_turns_with_their_medium_and_long_revocations() {
         for is_long in [false, true] {
             let mut revocations = Revocations::new();
             for id in 1..=10 {
-                let (owner, id) = (Bytes::from(if id < 10 { "busy" } else { "other" }), LeaseId::new(id));
+                let (tenant, id) = (Bytes::from(if id < 10 { "busy" } else { "other" }), LeaseId::new(id));
                 let revoke = async {
                     sleep(Duration::from_millis(10)).await;
                     Ok(())
                 };
                 if is_long {
-                    revocations.add_long(&owner, id, revoke, ready(()));
+                    revocations.add_long(&tenant, id, revoke, ready(()));
                 } else {
-                    revocations.add_medium(&owner, id, MEDIUM_WEIGHT_MAX.into(), revoke);
+                    revocations.add_medium(&tenant, id, MEDIUM_WEIGHT_MAX.into(), revoke);
                 }
             }
             for id in [1, 10, 2] {

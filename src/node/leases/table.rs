@@ -3,7 +3,7 @@
 //! Invariants: a lease is in `deadlines` if and only if its clock runs, which is while this member leads and no revocation is under way. A lease
 //! can live too long, but never too short.
 //!
-//! The owners of expired leases take turns, so the leases of one owner do not delay the failover of another.
+//! The tenants of expired leases take turns, so the leases of one tenant do not delay the failover of another.
 //!
 //! Renewals are not in the log, so a new leader gives every lease its full life and a grace. That alone would make an abandoned lease immortal.
 //! So the leader notes the remaining life of such a lease in the log (a *checkpoint*). From the moment when a member has applied it, the lease
@@ -25,7 +25,7 @@ use crate::leases::checkpoint_pace::{CheckpointPace, again_after};
 /// Number of leases above which a leader spreads their ends when it starts their clocks, so that they do not all end at once.
 const SPREAD_ABOVE: usize = 1000;
 
-/// Number of leases of one owner that may end in each second after such a start (etcd's figure).
+/// Number of leases of one tenant that may end in each second after such a start (etcd's figure).
 const SPREAD_PER_SECOND: usize = 750;
 
 /// Maximum number of expired leases that one call queues. The keeper answers keepalives in between.
@@ -67,7 +67,7 @@ pub(crate) struct LeaseTable {
     leases: BTreeMap<LeaseId, Lease>,
     deadlines: BTreeSet<(Instant, LeaseId)>,
     checkpoint_times: BTreeSet<(Instant, LeaseId)>,
-    /// Expired leases that wait for the turn of their owner. Some may have been removed since.
+    /// Expired leases that wait for the turn of their tenant. Some may have been removed since.
     expired: Turns<(Instant, LeaseId)>,
     pace: CheckpointPace,
     leading: bool,
@@ -141,16 +141,16 @@ impl LeaseTable {
     }
 
     /// Starts all clocks, because this member leads from `now` on. Each lease gets its full TTL and `grace`, unless a checkpoint limits it.
-    pub(crate) fn promote(&mut self, now: Instant, grace: Duration, owner_of: impl Fn(LeaseId) -> String) {
+    pub(crate) fn promote(&mut self, now: Instant, grace: Duration, tenant_of: impl Fn(LeaseId) -> String) {
         for lease in self.leases.values_mut() {
             (lease.left, lease.in_flight, lease.ending) = (None, false, false);
         }
-        self.resume(now, grace, owner_of);
+        self.resume(now, grace, tenant_of);
     }
 
     /// Continues all clocks from where they stopped, because a quorum has confirmed this leader again in the same term. Meanwhile, no member
     /// could renew a lease. If the clocks started again, a leader that repeatedly loses its quorum would keep every lease alive.
-    pub(crate) fn resume(&mut self, now: Instant, grace: Duration, owner_of: impl Fn(LeaseId) -> String) {
+    pub(crate) fn resume(&mut self, now: Instant, grace: Duration, tenant_of: impl Fn(LeaseId) -> String) {
         self.leading = true;
         let spread = self.leases.len() >= SPREAD_ABOVE;
         let mut ends: Vec<(Instant, LeaseId)> =
@@ -162,7 +162,7 @@ impl LeaseTable {
         ends.sort_unstable();
         let mut ranks = BTreeMap::<String, usize>::new();
         for (deadline, id) in ends {
-            let rank = *ranks.entry(owner_of(id)).and_modify(|rank| *rank += 1).or_default();
+            let rank = *ranks.entry(tenant_of(id)).and_modify(|rank| *rank += 1).or_default();
             let earliest = if spread { now + seconds_of_rank(rank) } else { now };
             let deadline = deadline.max(earliest);
             let left = deadline - now;
@@ -212,14 +212,14 @@ impl LeaseTable {
     }
 
     /// Queues some of the expired leases for [`Self::next_expired`].
-    pub(crate) fn queue_due(&mut self, now: Instant, owner_of: impl Fn(LeaseId) -> String) {
+    pub(crate) fn queue_due(&mut self, now: Instant, tenant_of: impl Fn(LeaseId) -> String) {
         for _ in 0..QUEUED_AT_ONCE {
             let Some(id) = self.take_due(now) else { return };
-            self.expired.insert(owner_of(id).as_bytes(), (now, id));
+            self.expired.insert(tenant_of(id).as_bytes(), (now, id));
         }
     }
 
-    /// Takes a queued lease of the next owner.
+    /// Takes a queued lease of the next tenant.
     pub(crate) fn next_expired(&mut self) -> Option<LeaseId> {
         loop {
             let (_, id) = self.expired.pop()?;

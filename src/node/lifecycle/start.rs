@@ -211,6 +211,7 @@ fn spawn_services(
         session_streams: OpenStreams::default(),
         long_reads: LongRequests::reads(),
         large_reads: LongRequests::large_reads(),
+        life_calls: KeyedSemaphore::new(crate::leases::LIFE_CALLS_MAX),
         user_writes: KeyedSemaphore::new(crate::request_size::USER_PLACES as usize),
         woken_writes: WokenWrites::default(),
         large_values: LargeValues::default(),

@@ -42,7 +42,8 @@ impl Maintenance<'_> {
         }
         let alarm = no_space(self.handle.context().identity.member);
         if !is_raised(&self.alarms().unwrap_or_default(), alarm) {
-            let raised = Box::pin(self.handle.context().proposer.propose(Identity::cluster(), raise(alarm))).await;
+            let raised =
+                Box::pin(self.handle.context().proposer.propose(Identity::cluster(), raise(alarm), None)).await;
             match raised {
                 Ok(_) => tracing::warn!(quota, "the quota is used up: writes that take space are refused"),
                 Err(error) => {
@@ -137,7 +138,7 @@ impl QuotaWatch {
             (true, true) => Command::Alarm(AlarmChange::End { kind: own.kind, member: own.member }),
             (false, true) | (true, false) => return,
         };
-        if let Err(error) = self.context.proposer.propose(Identity::cluster(), change).await {
+        if let Err(error) = self.context.proposer.propose(Identity::cluster(), change, None).await {
             tracing::warn!(%error, "could not report the state of this member's disk, will try again");
         }
     }

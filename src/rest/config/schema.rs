@@ -13,7 +13,7 @@ use model::{KeyRange, RangeRequest, Right};
 use recipes::config::{EditDraft, Write};
 use recipes::names::Namespace;
 use schema::Refusal;
-use serde_json::Value;
+use serde_json::{Map, Value};
 
 use crate::config::draft_items::{conditions_on, edit_draft};
 use crate::config::releases::read::release_at;
@@ -44,23 +44,27 @@ impl From<Refusal> for Problem {
     }
 }
 
-/// Validates `instance`, an object of items, against a schema.
-pub(crate) async fn validate(
+/// Checks that a text is a valid schema, and validates the object of `items` against it.
+pub(crate) async fn check(
     rest: &Rest,
     namespace: &Namespace,
-    schema: String,
-    instance: Value,
+    text: Bytes,
+    items: Option<Map<String, Value>>,
 ) -> Result<(), Problem> {
-    rest.jobs.run(namespace, move || Ok(schema::validate(&read_limited(schema.as_bytes())?, &instance)?)).await?
-}
-
-/// Checks that a text is a valid schema.
-pub(crate) async fn check(rest: &Rest, namespace: &Namespace, text: Bytes) -> Result<(), Problem> {
-    rest.jobs.run(namespace, move || check_here(&text)).await?
-}
-
-fn check_here(text: &[u8]) -> Result<(), Problem> {
-    Ok(schema::check(&read_limited(text)?)?)
+    let program = rest.schema_program.clone();
+    let job = move || {
+        let schema = read_limited(&text)?;
+        let checked = match (program, items) {
+            (Some(program), items) => schema::in_child(&program, &schema, items.as_ref()).map_err(|error| {
+                tracing::warn!(%error, "cannot check a JSON schema in a child process");
+                Problem::new(Kind::Internal, "the member cannot check the schema; see its log")
+            })?,
+            (None, Some(items)) => schema::validate(&schema, &items.into()),
+            (None, None) => schema::check(&schema),
+        };
+        Ok(checked?)
+    };
+    rest.jobs.run(namespace, job).await?
 }
 
 /// Parses a schema that will be compiled. An import or another program can bring one of any size.
@@ -149,7 +153,7 @@ pub(crate) async fn put(
     let auth = rest.handle.auth();
     auth.with_catch_up(&caller, || auth.permit_some(&caller, Right::Edit, &own)).await.map_err(Problem::of_write)?;
     let schema = body::read(body, SCHEMA_BYTES_MAX, Kind::ValueTooLarge).await?;
-    check(&rest, &set.namespace, schema.clone()).await?;
+    check(&rest, &set.namespace, schema.clone(), None).await?;
     write(&rest, &caller, &set, &headers, Some(schema)).await
 }
 
@@ -198,13 +202,14 @@ mod tests {
     #[test]
     fn a_large_schema_is_not_compiled() {
         let large = serde_json::json!({"title": "a".repeat(SCHEMA_BYTES_MAX)}).to_string();
-        assert_eq!(check_here(large.as_bytes()).unwrap_err().kind(), Kind::ValueTooLarge);
+        assert_eq!(read_limited(large.as_bytes()).unwrap_err().kind(), Kind::ValueTooLarge);
     }
 
     #[test]
     fn an_invalid_schema_is_refused() {
         for (bytes, kind) in [(&b"{"[..], Kind::InvalidRequest), (b"7", Kind::SchemaViolation)] {
-            assert_eq!(check_here(bytes).unwrap_err().kind(), kind);
+            let checked = read_limited(bytes).and_then(|read| Ok(schema::check(&read)?));
+            assert_eq!(checked.unwrap_err().kind(), kind);
         }
     }
 }

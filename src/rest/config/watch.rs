@@ -193,7 +193,10 @@ impl WatchOptions {
         bytes: usize,
         frames: impl FnOnce() -> Result<Vec<Frame>, Problem>,
     ) -> Result<Counted<Vec<Frame>>, Problem> {
-        let reserve = |bytes| rest.handle.reserve_followed(self.caller.tenant(), bytes).map_err(Problem::of_read);
+        let namespace = &self.selection.set().namespace;
+        let reserve = |bytes| {
+            rest.handle.reserve_followed(self.caller.tenant(), namespace.as_str(), bytes).map_err(Problem::of_read)
+        };
         let counted = || {
             // A user above the limit is refused before the work.
             reserve(0)?;
@@ -201,7 +204,7 @@ impl WatchOptions {
             let memory = reserve(frames.iter().map(Frame::memory).sum())?;
             Ok((frames, memory))
         };
-        rest.rendering.run(&self.selection.set().namespace, bytes, counted).await
+        rest.rendering.run(namespace, bytes, counted).await
     }
 }
 

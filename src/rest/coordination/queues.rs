@@ -282,7 +282,7 @@ pub(crate) async fn send(
     let is_full = rest.handle.queues().is_full(&messages);
     if is_full && rest.handle.answered_before(caller.identity()).await.map_err(Problem::of_write)?.is_none() {
         let detail = format!(
-            "{}: the queue has {MESSAGES_MAX} messages or 128 MiB; consumers have to settle some first",
+            "{}: the queue has {MESSAGES_MAX} messages, where each KiB counts as another one; consumers have to settle some first",
             queue.name
         );
         return Err(Problem::new(Kind::QueueFull, detail));

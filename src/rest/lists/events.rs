@@ -255,10 +255,10 @@ impl ChangedNames {
         }
     }
 
-    /// Counts the present memory of the names for a user.
-    fn count(&mut self, rest: &Rest, caller: &Caller) -> Result<(), Error> {
+    /// Counts the present memory of the names for the user of their list.
+    fn count(&mut self, rest: &Rest, list: &List) -> Result<(), Error> {
         self.memory = None;
-        self.memory = rest.count_kept(caller, self.bytes)?;
+        self.memory = rest.count_kept(&list.caller, &list.namespace, self.bytes)?;
         Ok(())
     }
 }
@@ -332,7 +332,7 @@ impl ListStream {
             consume_budget().await;
         }
         names[..used].iter().for_each(|name| self.changed.remove(name));
-        if let Err(error) = self.changed.count(&self.rest, &self.list.caller) {
+        if let Err(error) = self.changed.count(&self.rest, &self.list) {
             return Some(self.fail(error));
         }
         let frame = Frame::event("change", &change);
@@ -356,7 +356,7 @@ impl ListStream {
                     let (list, changed) = (&self.list, &mut self.changed);
                     let names = || selection.iter().for_each(|event| changed.insert(list.name_in(&event.kv.key)));
                     self.rest.rendering.run(&list.namespace, selection.len() * NAME_BYTES, names).await;
-                    if let Err(error) = self.changed.count(&self.rest, &self.list.caller) {
+                    if let Err(error) = self.changed.count(&self.rest, &self.list) {
                         return Some(self.fail(error));
                     }
                     self.seen = selection.revision();

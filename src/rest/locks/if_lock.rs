@@ -107,7 +107,7 @@ fn unreadable(rejection: Rejection, prefix: &[u8]) -> Problem {
         return problem;
     }
     let keys = String::from_utf8_lossy(prefix).trim_end_matches('/').to_owned();
-    let missing = Some(RequiredScope { scope: "locks:read".to_owned(), keys });
+    let missing = Some(RequiredScope::new("locks:read".to_owned(), keys));
     problem.with(Facts { missing, ..Facts::default() })
 }
 

@@ -41,21 +41,32 @@ impl RequiredScope {
             let verb = ScopeKind::Kv.verb(callers)?;
             let listed = || Query::parse(uri.query().unwrap_or_default()).ok()?.either("prefix", "key");
             let keys = if rest.is_empty() { listed().unwrap_or_default() } else { decode(rest) };
-            return Some(Self { scope: format!("kv:{verb}"), keys });
+            return Some(Self::new(format!("kv:{verb}"), keys));
         }
         if folder == "sessions" || folder == "sessions:keepalive" {
             // A scope of any other kind would do as well.
             let verb = ScopeKind::Locks.verb(callers)?;
             let keys = String::from_utf8_lossy(&namespace.session_records()).into_owned();
-            return Some(Self { scope: format!("locks:{verb}"), keys });
+            return Some(Self::new(format!("locks:{verb}"), keys));
         }
         let (scope_kind, folder) = kind_of(folder)?;
         let breaks = uri.query().is_some_and(|query| query.contains("force=true"));
         let verb = scope_kind.verb(if breaks { Callers::Writers } else { callers })?;
         let name = decode(rest.split('/').next().unwrap_or_default());
-        let keys =
-            if namespace.is_verbatim() { name } else { format!("/{}/{folder}/{}", namespace.as_str(), escape(&name)) };
-        Some(Self { scope: format!("{}:{verb}", scope_kind.name()), keys })
+        let (root, resource) = (format!("/{}/", namespace.as_str()), format!("{folder}/{}", escape(&name)));
+        let mut further_keys = Vec::new();
+        if scope_kind != ScopeKind::Config {
+            further_keys.push(format!("{root}_meta/{resource}"));
+            let sessions = String::from_utf8_lossy(&namespace.session_records()).into_owned();
+            further_keys.extend(Some(sessions).filter(|_| callers != Callers::Readers));
+        }
+        let keys = if namespace.is_verbatim() { name } else { root + &resource };
+        Some(Self { scope: format!("{}:{verb}", scope_kind.name()), keys, further_keys })
+    }
+
+    /// A scope for keys without metadata.
+    pub(crate) const fn new(scope: String, keys: String) -> Self {
+        Self { scope, keys, further_keys: Vec::new() }
     }
 
     /// The same for a user of the cluster, whose roles grant keys instead of scopes: the keys of the resource, its metadata, and the sessions
@@ -64,17 +75,8 @@ impl RequiredScope {
         let is_report = callers == Callers::Owners && self.scope.starts_with(ScopeKind::Config.name());
         let is_read = callers == Callers::Readers || is_report;
         let access = if is_read { "read" } else { "readwrite" };
-        let mut needed = vec![self.keys.clone()];
+        let needed: Vec<_> = [self.keys].into_iter().chain(self.further_keys).collect();
         let is_recipe = !self.scope.starts_with("kv:") && !self.scope.starts_with(ScopeKind::Config.name());
-        let parts = self.keys.strip_prefix('/').and_then(|path| path.split_once('/'));
-        if let Some((namespace, resource)) = parts.filter(|_| is_recipe) {
-            let is_resource = !resource.starts_with('_');
-            let beside =
-                [(is_resource, format!("_meta/{resource}")), (is_resource && !is_read, "_sessions/".to_owned())];
-            needed.extend(
-                beside.into_iter().filter(|(is_needed, _)| *is_needed).map(|(_, key)| format!("/{namespace}/{key}")),
-            );
-        }
         // Without the slash, a role for "web" would include "website".
         let keys: Vec<_> = needed.iter().map(|key| format!("\"{}/\"", key.trim_end_matches('/'))).collect();
         let single: Vec<_> = needed.iter().filter(|key| !key.ends_with('/')).map(|key| format!("{key:?}")).collect();
@@ -136,6 +138,7 @@ mod tests {
             ("/v1/configs/shop/prod/clients/a", "with read permission"),
             ("/v1/configs/shop/prod/clients/a", "folder clients/"),
             ("/v1/locks/a/claims/1f", "all keys of the session"),
+            ("/v1/ns/-/locks/a%2Fb/claims", r#""a/b/", "/-/_meta/locks/a%2Fb/", "/-/_sessions/""#),
         ] {
             let required = RequiredScope::of(Callers::Owners, &uri.parse().unwrap(), &Namespace::default()).unwrap();
             let problem = required.of_role(Callers::Owners);

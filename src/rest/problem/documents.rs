@@ -72,4 +72,7 @@ pub(crate) struct RequiredScope {
     /// Prefix of the keys that the scope has to cover.
     #[schema(examples("/payments/locks/orders"))]
     pub(crate) keys: String,
+    /// Keys of metadata and sessions. A scope includes them, but a role has to name them.
+    #[serde(skip)]
+    pub(crate) further_keys: Vec<String>,
 }

@@ -77,7 +77,7 @@ pub(crate) async fn identify_early(parts: &mut Parts, rest: &Rest) -> String {
 /// Callers of the operation that a request is for. A dry run is open to readers.
 pub(crate) fn callers_of(rest: &Rest, method: &Method, uri: &Uri, route: &MatchedPath) -> Option<Callers> {
     let callers = rest.operations.callers(method, route.as_str())?;
-    let is_dry = uri.query().is_some_and(|query| query.contains("dry_run=true"));
+    let is_dry = uri.query().is_some_and(|query| query.split('&').any(|parameter| parameter == "dry_run=true"));
     Some(if is_dry { Callers::Readers } else { callers })
 }
 

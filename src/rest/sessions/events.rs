@@ -271,7 +271,7 @@ impl SessionEvents {
     fn count_claims(&mut self) -> Result<(), node::Error> {
         let bytes = self.claims.values().map(KnownClaim::bytes).sum();
         self.memory = None;
-        self.memory = self.rest.count_kept(&self.caller, bytes).inspect_err(|_| {
+        self.memory = self.rest.count_kept(&self.caller, &self.namespace, bytes).inspect_err(|_| {
             self.stop();
             self.claims.clear();
             self.decisions.clear();

@@ -75,6 +75,8 @@ async fn show_some(rest: &Rest, caller: &Identity, namespace: &Namespace, ids: &
     }
     let (auth, records) = (rest.handle.auth(), KeyRange::prefix(namespace.session_records()));
     auth.with_catch_up(caller, || auth.permit_read(caller, &records)).await.map_err(Problem::of_read)?;
+    // A member that is behind would omit an open session, as if it had ended.
+    rest.handle.confirm_reads().await.map_err(Problem::of_read)?;
     let leases: Vec<LeaseId> = ids.iter().map(|id| id.lease()).collect();
     let lifetimes = lifetimes(rest, caller, &leases).await;
     // The roles may have changed during the wait.

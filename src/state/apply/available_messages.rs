@@ -7,17 +7,24 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use model::{Event, EventKind, KeyRange, Revision};
+use model::{Event, EventKind, KeyRange, KeyValue, Revision};
 use recipes::{Contender, Queue};
 
-use crate::apply::discarded::{Discarded, FREED_BY_EVENT};
+use crate::Fault;
+use crate::apply::discarded::Discarded;
 use crate::apply::prefix_map::PrefixMap;
+use crate::budget::COMMAND_COST_MAX;
+use crate::data_size::counted_bytes;
 use crate::layers::ReadView;
+use crate::read::range::BYTES_OF_A_KEY;
 use crate::read::scan::Merge;
-use crate::{DataSize, Fault};
 
 /// Maximum number of indexes in memory. Beyond it, the empty ones are dropped, and if that is not enough, all.
 const INDEXES_MAX: usize = 4_096;
+
+/// Maximum cost of the messages and holds in a queue from which consumers take. A queue for dead letters can have more messages than clients send.
+/// All writes wait while the members read them for the first consumer. The rest of the budget is enough to take a message.
+pub(super) const QUEUE_COST_MAX: usize = COMMAND_COST_MAX - COMMAND_COST_MAX / 5;
 
 /// The indexes of all queues.
 #[derive(Debug)]
@@ -30,7 +37,7 @@ pub(crate) struct AvailableMessages {
 }
 
 /// All messages of a queue.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Index {
     /// Prefix of the keys that make messages unavailable.
     holds: Bytes,
@@ -40,8 +47,10 @@ struct Index {
     created: BTreeMap<Bytes, Revision>,
     /// Available messages in order of arrival.
     available: Queue,
-    /// Amount of all messages and holds.
-    size: DataSize,
+    /// Sum of the [sizes](size_of_entry) of all messages and holds.
+    size: usize,
+    /// Whether the scan has ended at [`QUEUE_COST_MAX`]. Then only `size` is valid, as a lower bound. It spares later consumers the scan.
+    is_partial: bool,
 }
 
 impl AvailableMessages {
@@ -56,9 +65,10 @@ impl AvailableMessages {
     }
 
     /// The keys below `messages` without a key of the same name below `holds`, if there is an index of them. Also returns the
-    /// amount of data below both.
-    pub(crate) fn get(&self, messages: &[u8], holds: &[u8]) -> Option<(&Queue, DataSize)> {
-        self.indexes.get(messages).filter(|index| index.holds == holds).map(|index| (&index.available, index.size))
+    /// cost of all keys below both. If it exceeds [`QUEUE_COST_MAX`], the queue may be incomplete.
+    pub(crate) fn get(&self, messages: &[u8], holds: &[u8]) -> Option<(&Queue, usize)> {
+        let is_valid = |index: &&Index| index.holds == holds && (!index.is_partial || is_too_large(index.size));
+        self.indexes.get(messages).filter(is_valid).map(|index| (&index.available, index.size / BYTES_OF_A_KEY))
     }
 
     /// Builds that index from the state of `view`.
@@ -99,7 +109,7 @@ impl AvailableMessages {
 
     /// Updates the indexes by an event.
     pub(crate) fn follow(&mut self, event: &Event) {
-        self.discarded.free(FREED_BY_EVENT);
+        self.discarded.free_for(event);
         if self.indexes.is_empty() {
             return;
         }
@@ -124,11 +134,13 @@ impl AvailableMessages {
 impl Index {
     fn read(view: &ReadView, messages: &Bytes, holds: &Bytes) -> Result<Self, Fault> {
         let keys = |prefix: &Bytes| Merge::open(view, &KeyRange::prefix(prefix.clone()), view.revision);
-        let (mut size, mut held, mut created, mut available) =
-            (DataSize::default(), Vec::new(), Vec::new(), Vec::new());
+        let (mut size, mut held, mut created, mut available) = (0, Vec::new(), Vec::new(), Vec::new());
         for found in keys(holds) {
             let hold = found?.into_kv()?;
-            size = size + DataSize::of(&hold);
+            size += size_of_entry(&hold);
+            if is_too_large(size) {
+                return Ok(Self::partial(holds, size));
+            }
             held.push(Bytes::copy_from_slice(&hold.key[holds.len()..]));
         }
         // Both scans ascend, so no name needs a search.
@@ -136,7 +148,10 @@ impl Index {
         for found in keys(messages) {
             let message = found?.into_kv()?;
             let name = &message.key[messages.len()..];
-            size = size + DataSize::of(&message);
+            size += size_of_entry(&message);
+            if is_too_large(size) {
+                return Ok(Self::partial(holds, size));
+            }
             created.push((Bytes::copy_from_slice(name), message.create_revision));
             while next_held.next_if(|held| *held < name).is_some() {}
             if next_held.peek() != Some(&name) {
@@ -145,7 +160,23 @@ impl Index {
             }
         }
         let (held, created) = (held.into_iter().collect(), created.into_iter().collect());
-        Ok(Self { holds: Bytes::copy_from_slice(holds), held, created, available: available.into(), size })
+        Ok(Self {
+            holds: Bytes::copy_from_slice(holds),
+            held,
+            created,
+            available: available.into(),
+            size,
+            is_partial: false,
+        })
+    }
+
+    fn partial(holds: &[u8], size: usize) -> Self {
+        Self { holds: Bytes::copy_from_slice(holds), size, is_partial: true, ..Self::default() }
+    }
+
+    fn follow_size(&mut self, event: &Event) {
+        self.size += if event.kind == EventKind::Put { size_of_entry(&event.kv) } else { 0 };
+        self.size = self.size.saturating_sub(event.previous.as_ref().map_or(0, size_of_entry));
     }
 
     /// Takes the index apart into its names and keys.
@@ -164,7 +195,7 @@ impl Index {
     fn follow_message(&mut self, messages: &[u8], event: &Event) {
         let key = &event.kv.key;
         let name = &key[messages.len()..];
-        self.size = self.size + DataSize::step(event);
+        self.follow_size(event);
         match event.kind {
             EventKind::Put => self.add(messages, name, event.kv.create_revision),
             EventKind::Delete => {
@@ -176,7 +207,7 @@ impl Index {
     }
 
     fn follow_hold(&mut self, messages: &[u8], name: &[u8], event: &Event) {
-        self.size = self.size + DataSize::step(event);
+        self.follow_size(event);
         match event.kind {
             EventKind::Put => _ = self.held.insert(Bytes::copy_from_slice(name)),
             EventKind::Delete => _ = self.held.remove(name),
@@ -191,22 +222,24 @@ impl Index {
     }
 }
 
+/// The cost of reading a message or a hold, in bytes. It is not rounded, because all keys of a queue can be just below a step.
+fn size_of_entry(kv: &KeyValue) -> usize {
+    BYTES_OF_A_KEY + counted_bytes(kv)
+}
+
+const fn is_too_large(size: usize) -> bool {
+    size / BYTES_OF_A_KEY > QUEUE_COST_MAX
+}
+
 #[cfg(test)]
 mod tests {
-    use model::KeyValue;
-
     use super::*;
+    use crate::apply::discarded::FREED_BY_PUT;
 
     #[test]
     fn later_events_free_a_dropped_index_in_steps() {
-        let names: Vec<Bytes> = (0..2 * FREED_BY_EVENT).map(|number| number.to_string().into()).collect();
-        let index = |held: &[Bytes]| Index {
-            holds: Bytes::new(),
-            held: held.iter().cloned().collect(),
-            created: BTreeMap::new(),
-            available: Queue::default(),
-            size: DataSize::default(),
-        };
+        let names: Vec<Bytes> = (0..2 * FREED_BY_PUT).map(|number| number.to_string().into()).collect();
+        let index = |held: &[Bytes]| Index { held: held.iter().cloned().collect(), ..Index::default() };
         let mut messages = AvailableMessages::new();
         messages.indexes.insert(b"a/", index(&names));
         messages.indexes.insert(b"a/b/", index(&[]));
@@ -215,7 +248,7 @@ mod tests {
         let event = Event { kind: EventKind::Put, kv, previous: None };
         for steps in 0..=2 {
             messages.follow(&event);
-            assert_eq!(names.iter().filter(|name| name.is_unique()).count(), steps * FREED_BY_EVENT);
+            assert_eq!(names.iter().filter(|name| name.is_unique()).count(), steps * FREED_BY_PUT);
         }
     }
 }

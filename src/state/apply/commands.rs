@@ -12,7 +12,6 @@ use model::{
 use recipes::sync::election_led;
 use recipes::{Guard, Ledger};
 
-use crate::apply::budget::Budget;
 use crate::apply::long_work::work_if_long;
 use crate::apply::machine::Group;
 use crate::apply::outcome::Outcome;
@@ -20,6 +19,7 @@ use crate::apply::queues::Queues;
 use crate::apply::recipe_ledger::BatchLedger;
 use crate::apply::write_batch::{Granted, WriteBatch, Written};
 use crate::apply::{expiry, txn};
+use crate::budget::{Budget, COMMAND_COST_MAX};
 use crate::facts::alarm::{self, Alarms};
 use crate::facts::lease::refuse_forgery;
 use crate::facts::permission::{Caller, permit};
@@ -71,13 +71,17 @@ impl Machine {
     ) -> Result<Result<Outcome, Rejection>, Fault> {
         let proposal =
             Proposal::decode(encoded).map_err(|error| Fault::MalformedEntry { log_id, reason: error.to_string() })?;
-        let permitted = permit(&self.auth, &self.shared.leases, &proposal.identity, &proposal.command);
+        let budget = Budget::limited(0);
+        let permitted = permit(&self.auth, &self.shared.leases, &proposal.identity, &proposal.command, &budget);
         if let Err(rejection) = permitted.and_then(|()| self.alarms.check(&proposal.command)) {
             return Ok(Err(rejection));
         }
-        (group.now_ms, group.guards_cost, group.has_turn) = (proposal.proposed_at_ms, 0, proposal.has_turn);
+        (group.now_ms, group.has_turn) = (proposal.proposed_at_ms, proposal.has_turn);
+        group.checks_cost = COMMAND_COST_MAX - budget.left();
         let result = work_if_long(self.may_take_long(&proposal.command), self.long_work, || {
-            self.carry_out(group, (log_id, &proposal.identity), proposal.command)
+            let result = self.carry_out(group, (log_id, &proposal.identity), proposal.command);
+            self.queues.end_command();
+            result
         });
         match result {
             Ok(outcome) => Ok(Ok(outcome)),
@@ -164,7 +168,7 @@ impl Machine {
         command: &Command,
     ) -> Result<(), ReadError> {
         let caller = Caller { identity, rights: self.auth.present_rights(identity)? };
-        let mut batch = WriteBatch::new(&group.view, &self.shared.leases);
+        let mut batch = WriteBatch::new(&group.view, &self.shared.leases).within(group.budget(caller.rights));
         let mut ledger = BatchLedger {
             batch: &mut batch,
             queues: &mut self.queues,
@@ -184,7 +188,7 @@ impl Machine {
             return Ok(());
         }
         let broken = recipes::broken_guard(&mut ledger, guards)?;
-        group.guards_cost += batch.take_cost();
+        group.checks_cost += batch.take_cost();
         match broken {
             None => Ok(()),
             Some((guard, current)) => {
@@ -218,14 +222,14 @@ impl Machine {
         Caller { identity, rights }: Caller<'_>,
         command: impl FnOnce(&mut WriteBatch<'_>, &mut Queues) -> Result<Outcome, ReadError>,
     ) -> Result<(Outcome, Written), ReadError> {
-        let budget = if rights.is_all() { Budget::unlimited() } else { Budget::limited(group.guards_cost) };
+        let budget = group.budget(rights);
         let mut batch = WriteBatch::new(&group.view, &self.shared.leases).proposed_at(group.now_ms).within(budget);
         if !group.has_turn {
             batch.end_lines_left.set(expiry::SHORT_END_WEIGHT);
         }
         let outcome = command(&mut batch, &mut self.queues)?;
         expiry::end_without_key(&mut batch, &mut self.queues, identity, rights)?;
-        let written = batch.finish();
+        let (written, budget) = batch.finish();
         let is_too_long =
             |event: &Event| event.is_create() && model::stored_key_bytes(&event.kv.key) > USER_KEY_BYTES_MAX;
         if !rights.is_all() {
@@ -233,7 +237,7 @@ impl Machine {
                 return Err(Rejection::RequestTooLarge.into());
             }
             let leases = self.shared.leases.read();
-            leases.permit_records(&written.events, &written.ended, identity, rights)?;
+            leases.permit_records(&written.events, &written.ended, identity, rights, &budget)?;
             leases.permit_spanning(&written.events, rights)?;
             written.granted.iter().try_for_each(|granted| leases.admit_lease(&granted.owner))?;
         }

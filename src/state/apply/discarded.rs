@@ -5,8 +5,10 @@
 
 use std::fmt;
 
-/// Number of entries that one event frees. An event adds fewer entries to the indexes.
-pub(super) const FREED_BY_EVENT: usize = 16;
+use model::{Event, EventKind};
+
+/// Number of entries that one put frees. A put adds fewer entries to the indexes.
+pub(super) const FREED_BY_PUT: usize = 16;
 
 /// The entries of dropped indexes that still occupy memory.
 pub(super) struct Discarded(Vec<Box<dyn Iterator<Item = ()> + Send + Sync>>);
@@ -19,6 +21,11 @@ impl Discarded {
     /// Keeps entries until [`Self::free`] reaches them.
     pub(super) fn add(&mut self, entries: impl Iterator + Send + Sync + 'static) {
         self.0.push(Box::new(entries.map(drop)));
+    }
+
+    /// Frees entries for an event. A delete adds no memory and frees just one entry, because one command can have very many deletes.
+    pub(super) fn free_for(&mut self, event: &Event) {
+        self.free(if event.kind == EventKind::Put { FREED_BY_PUT } else { 1 });
     }
 
     /// Frees up to `count` entries.

@@ -12,11 +12,10 @@ use bytes::Bytes;
 use model::{Identity, KeyRange, KeyValue, LeaseId, PutRequest, Rejection, Rights, namespace_of};
 use recipes::{ClaimRecord, LockDelay, ResourceKind, contender_key, sync};
 
-use crate::apply::budget::{COMMAND_COST_MAX, DELETE_COST, LINE_COST};
 use crate::apply::queues::{LINE_WEIGHT_MAX, Line, Queues, scan_weight};
 use crate::apply::write_batch::WriteBatch;
+use crate::budget::{COMMAND_COST_MAX, COST_MAX, DELETE_COST, LINE_COST};
 use crate::read::lookup;
-use crate::read::range::COST_MAX;
 use crate::{DataSize, Fault, ReadError};
 
 /// Maximum number of locks of a session that stay taken for its lock delay. Further ones are free at once.

@@ -13,11 +13,12 @@ use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
-use model::{AppliedBatch, AuthChange, Change, LeaseChange, Level, LogId};
+use model::{AppliedBatch, AuthChange, Change, LeaseChange, Level, LogId, Rights};
 
 use crate::apply::long_work::LongWork;
 use crate::apply::outcome::{Applied, Entry, Outcome, Payload, Reply};
 use crate::apply::queues::Queues;
+use crate::budget::Budget;
 use crate::compaction::CleanupJob;
 use crate::facts::FactTable;
 use crate::facts::alarm::Alarms;
@@ -71,13 +72,20 @@ pub(super) struct Group {
     pub(super) view: ReadView,
     /// Time of the present command's proposal in milliseconds since 1970.
     pub(super) now_ms: u64,
-    /// Cost of the present command's guards. It counts in the command's budget.
-    pub(super) guards_cost: usize,
+    /// Cost of the present command's guards and checks of rights. It counts in the command's budget.
+    pub(super) checks_cost: usize,
     /// Whether the present command [has a turn](model::Proposal::has_turn).
     pub(super) has_turn: bool,
     pub(super) changes: Vec<Change>,
     pub(super) leases: Vec<LeaseChange>,
     pub(super) auth: Vec<AuthChange>,
+}
+
+impl Group {
+    /// The rest of the present command's budget.
+    pub(super) const fn budget(&self, rights: &Rights) -> Budget {
+        if rights.is_all() { Budget::unlimited() } else { Budget::limited(self.checks_cost) }
+    }
 }
 
 impl Machine {
@@ -210,7 +218,7 @@ impl Machine {
         view.compact_revision = self.head.compact_revision;
         let changes = Vec::with_capacity(entries.len());
         let mut group =
-            Group { view, now_ms: 0, guards_cost: 0, has_turn: false, changes, leases: Vec::new(), auth: Vec::new() };
+            Group { view, now_ms: 0, checks_cost: 0, has_turn: false, changes, leases: Vec::new(), auth: Vec::new() };
         let mut replies = Vec::with_capacity(entries.len());
         for Entry { log_id, payload } in entries {
             self.check_order(log_id)?;
@@ -225,7 +233,7 @@ impl Machine {
             self.head.applied = Some(log_id);
             replies.push(Reply { revision: self.head.revision, result });
         }
-        count::split(&self.shared.key_counts, &group.view)?;
+        count::split(&self.shared.key_counts, &group.view, &group.changes)?;
         let applied = self.head.applied.ok_or(Fault::OutOfOrder { log_id: LogId::default(), applied: None })?;
         self.publish();
         let Head { revision, compact_revision, .. } = self.head;

@@ -1,14 +1,15 @@
 //! Data by prefix of keys, with a bounded search for the prefixes of one key.
 
 use std::collections::BTreeMap;
-use std::ops::Bound;
 
 use bytes::Bytes;
+
+use crate::prefix_search::PrefixSearch;
 
 /// Maximum number of entries whose prefixes begin the same key.
 const NESTED_MAX: usize = if cfg!(test) { 1 } else { 4 };
 
-/// Maximum number of entries at which the search for those of one key looks.
+/// Maximum number of non-matching entries that the search for one key skips.
 const STEPS_MAX: usize = if cfg!(test) { 4 } else { 64 };
 
 /// Number of events from which a change updates only the innermost entry of each key, and searches with a quarter of the steps.
@@ -18,12 +19,13 @@ const LARGE_CHANGE_EVENTS: usize = 10_000;
 #[derive(Debug)]
 pub(super) struct PrefixMap<T> {
     entries: BTreeMap<Bytes, T>,
+    search: PrefixSearch,
     is_change_large: bool,
 }
 
 impl<T> PrefixMap<T> {
     pub(super) const fn new() -> Self {
-        Self { entries: BTreeMap::new(), is_change_large: false }
+        Self { entries: BTreeMap::new(), search: PrefixSearch::new(None), is_change_large: false }
     }
 
     /// Sets the maxima of [`Self::visit`] for a change with so many events.
@@ -50,6 +52,7 @@ impl<T> PrefixMap<T> {
     /// Adds an entry, with a copy of the prefix.
     pub(super) fn insert(&mut self, prefix: &[u8], data: T) {
         self.entries.insert(Bytes::copy_from_slice(prefix), data);
+        self.search = PrefixSearch::new(None);
     }
 
     pub(super) fn remove(&mut self, prefix: &[u8]) -> Option<T> {
@@ -65,28 +68,26 @@ impl<T> PrefixMap<T> {
         std::mem::take(&mut self.entries).into_values()
     }
 
-    /// Visits the entries whose prefixes begin `key`, the longest first. Each step jumps to the greatest prefix that can
-    /// still match, so others in between cost at most one step each.
+    /// Visits the entries whose prefixes begin `key`, the longest first.
     ///
     /// Clients choose the prefixes, and could make each write update thousands of entries. So entries beyond the maxima
     /// are removed instead, and returned.
-    pub(super) fn visit(&mut self, key: &[u8], mut visit: impl FnMut(&Bytes, &mut T)) -> Vec<(Bytes, T)> {
+    pub(super) fn visit(&mut self, key: &Bytes, mut visit: impl FnMut(&Bytes, &mut T)) -> Vec<(Bytes, T)> {
         let (nested_max, steps_max) = if self.is_change_large { (1, STEPS_MAX / 4) } else { (NESTED_MAX, STEPS_MAX) };
-        let (mut bound, mut steps, mut nested, mut removed) = (Bound::Included(key), 0, 0, Vec::new());
-        while let Some((prefix, data)) = self.entries.range_mut::<[u8], _>((Bound::Unbounded, bound)).next_back() {
-            let common = prefix.iter().zip(key).take_while(|(a, b)| a == b).count();
-            let is_met = common == prefix.len();
-            bound = if is_met { Bound::Excluded(&key[..common]) } else { Bound::Included(&key[..common]) };
+        let (mut steps, mut nested, mut too_far, mut too_nested) = (0, 0, Vec::new(), Vec::new());
+        let passed = |prefix: &Bytes| {
             steps += 1;
-            nested += usize::from(is_met);
-            if steps > steps_max || (is_met && nested > nested_max) {
-                let prefix = prefix.clone();
-                removed.extend(self.entries.remove_entry(&prefix));
-            } else if is_met {
+            too_far.extend((steps > steps_max).then(|| prefix.clone()));
+        };
+        self.search.visit(&mut self.entries, key, passed, |prefix, data| {
+            nested += 1;
+            if nested > nested_max {
+                too_nested.push(prefix.clone());
+            } else {
                 visit(prefix, data);
             }
-        }
-        removed
+        });
+        too_far.iter().chain(&too_nested).filter_map(|prefix| self.entries.remove_entry(prefix)).collect()
     }
 }
 
@@ -100,8 +101,10 @@ mod tests {
         for prefix in [&b"a0"[..], b"aa0", b"aaa0"] {
             map.insert(prefix, ());
         }
-        assert_eq!(map.visit(b"aaaa", |_, ()| {}).len(), 0);
+        for key in ["aaaa", "b"] {
+            assert_eq!(map.visit(&key.into(), |_, ()| {}).len(), 0);
+        }
         map.begin_change(LARGE_CHANGE_EVENTS);
-        assert_eq!(map.visit(b"aaaa", |_, ()| {}).len(), 2);
+        assert_eq!(map.visit(&"aaaa".into(), |_, ()| {}).len(), 2);
     }
 }

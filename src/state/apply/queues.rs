@@ -10,14 +10,14 @@ use bytes::Bytes;
 use model::{Event, EventKind, KeyRange, Rejection, Revision};
 use recipes::{Contender, Queue};
 
-use crate::apply::available_messages::AvailableMessages;
-use crate::apply::discarded::{Discarded, FREED_BY_EVENT};
+use crate::apply::available_messages::{AvailableMessages, QUEUE_COST_MAX};
+use crate::apply::discarded::Discarded;
 use crate::apply::long_work::{LongWork, work_on};
 use crate::apply::prefix_map::PrefixMap;
 use crate::apply::queue_heads::QueueHeads;
 use crate::apply::write_batch::WriteBatch;
+use crate::budget::COST_MAX;
 use crate::layers::ReadView;
-use crate::read::range::COST_MAX;
 use crate::{DataSize, ReadError};
 
 /// Maximum number of queues in memory. Beyond it, those without contenders are dropped, and if that is not enough, all.
@@ -26,10 +26,6 @@ const QUEUES_MAX: usize = 16_384;
 /// Maximum [weight](DataSize::weight) of the keys of a queue. Clients can write any keys under a prefix, and all writes wait while
 /// they are read.
 pub(crate) const LINE_WEIGHT_MAX: i64 = COST_MAX as i64;
-
-/// Maximum amount of messages and holds in a work queue from which consumers take. A queue for dead letters can have more messages than
-/// clients send. The first consumer waits until the members have read all of them, and so do all writes.
-const FOLLOWED_MAX: DataSize = DataSize { keys: if cfg!(test) { 500 } else { 250_000 }, kib: 256 * 1024 };
 
 /// A queue, and the [weight](DataSize::weight) of its keys.
 #[derive(Debug, Default)]
@@ -43,6 +39,8 @@ pub(crate) struct Line {
 pub(crate) struct Queues {
     by_prefix: PrefixMap<Line>,
     discarded: Discarded,
+    /// A key of each queue that the present command has built.
+    built: Vec<Bytes>,
     /// The messages of work queues.
     pub(crate) messages: AvailableMessages,
     heads: Arc<QueueHeads>,
@@ -54,28 +52,24 @@ impl Queues {
     /// An empty index. Readers find in `heads` when each queue got its first contender.
     pub(crate) const fn new(heads: Arc<QueueHeads>, long_work: LongWork) -> Self {
         let messages = AvailableMessages::new();
-        Self { by_prefix: PrefixMap::new(), discarded: Discarded::new(), messages, heads, long_work }
+        Self { by_prefix: PrefixMap::new(), discarded: Discarded::new(), built: Vec::new(), messages, heads, long_work }
     }
 
     /// The queue of a prefix before the command of `batch`. Refuses one that is heavier than `weight_max`, whether or not it is in memory.
     pub(crate) fn get(&mut self, batch: &WriteBatch<'_>, prefix: &Bytes, weight_max: i64) -> Result<&Line, ReadError> {
         if self.by_prefix.get(prefix).is_none() {
-            self.make_room();
             let range = KeyRange::prefix(prefix.clone());
             let mut line = Ok(Line::default());
             work_on(scan_weight(batch.view(), &range), self.long_work, &mut || line = scan(batch, &range, weight_max));
             let line = line?;
             self.discarded.free(line.queue.len());
-            if let Some(contender) = line.queue.nth(line.queue.len() / 2) {
-                // Drops some of the queues that have the same keys, if there are too many.
-                self.for_each_prefix_of(&contender.key, |_, _| {});
-            }
+            self.built.extend(line.queue.nth(line.queue.len() / 2).map(|contender| contender.key.clone()));
             self.by_prefix.insert(prefix, line);
         }
         self.by_prefix.get(prefix).filter(|line| line.weight <= weight_max).ok_or(Rejection::RequestTooLarge.into())
     }
 
-    /// The available messages of a work queue before the command of `batch`. Refuses a queue beyond [`FOLLOWED_MAX`] or beyond the command's
+    /// The available messages of a work queue before the command of `batch`. Refuses a queue beyond [`QUEUE_COST_MAX`] or beyond the command's
     /// budget. A queue has the same cost whether or not it is in memory.
     pub(crate) fn available_messages(
         &mut self,
@@ -84,15 +78,11 @@ impl Queues {
         holds: &Bytes,
     ) -> Result<&Queue, ReadError> {
         let (view, budget) = (batch.view(), batch.budget());
-        // The largest queue leaves enough of the budget to take a message.
-        let cost = |size: DataSize| usize::try_from(size.keys.max(size.kib)).unwrap_or(0) / 3 * 4;
-        let fits = |size: DataSize| {
-            size.keys <= FOLLOWED_MAX.keys && size.kib <= FOLLOWED_MAX.kib && cost(size) < budget.left()
-        };
+        let fits = |cost: usize| cost <= QUEUE_COST_MAX && cost < budget.left();
         if self.messages.get(messages, holds).is_none() {
             let ranges = [messages, holds].map(|prefix| KeyRange::prefix(prefix.clone()));
             // The whole blocks are a part of the ranges, so the index would be too large too.
-            if !fits(ranges.iter().map(|range| view.shared.key_counts.read().size_within(range)).sum()) {
+            if !fits(ranges.iter().map(|range| view.shared.key_counts.read().size_within(range).units()).sum()) {
                 return Err(Rejection::RequestTooLarge.into());
             }
             let keys = ranges.map(|range| scan_weight(view, &range));
@@ -101,11 +91,11 @@ impl Queues {
             work_on(keys.iter().sum(), self.long_work, build);
             built?;
         }
-        let (available, size) = self.messages.get(messages, holds).expect("it was built");
-        if !fits(size) {
+        let (available, cost) = self.messages.get(messages, holds).expect("it was built");
+        if !fits(cost) {
             return Err(Rejection::RequestTooLarge.into());
         }
-        budget.spend(cost(size));
+        budget.spend(cost);
         Ok(available)
     }
 
@@ -123,7 +113,7 @@ impl Queues {
 
     /// Updates the queues by an event of a command that was proposed at `now_ms`.
     fn follow(&mut self, event: &Event, now_ms: u64) {
-        self.discarded.free(FREED_BY_EVENT);
+        self.discarded.free_for(event);
         if self.by_prefix.is_empty() {
             return;
         }
@@ -146,14 +136,19 @@ impl Queues {
     }
 
     /// Visits the queues in which `key` contends, and drops some if there are too many.
-    fn for_each_prefix_of(&mut self, key: &[u8], visit: impl FnMut(&Bytes, &mut Line)) {
+    fn for_each_prefix_of(&mut self, key: &Bytes, visit: impl FnMut(&Bytes, &mut Line)) {
         for (prefix, line) in self.by_prefix.visit(key, visit) {
             self.discarded.add(line.queue.into_contenders());
             self.heads.change(&prefix, None, 0);
         }
     }
 
-    fn make_room(&mut self) {
+    /// Drops queues if there are too many, in total or with the same keys. A command pays once for each queue, so the queues stay
+    /// until its end.
+    pub(crate) fn end_command(&mut self) {
+        while let Some(key) = self.built.pop() {
+            self.for_each_prefix_of(&key, |_, _| {});
+        }
         if self.by_prefix.len() >= QUEUES_MAX {
             self.by_prefix.retain(|line| !line.queue.is_empty());
         }

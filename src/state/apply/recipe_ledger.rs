@@ -15,13 +15,12 @@ use bytes::Bytes;
 use model::{Identity, KeyRange, KeyValue, LeaseId, PutRequest, Rejection, Revision, Right, Rights};
 use recipes::{Ledger, Owner, Queue, RECORDS_MAX, contender_key};
 
-use crate::apply::budget::{LINE_COST, LINE_SEARCH_COST};
 use crate::apply::queues::{LINE_WEIGHT_MAX, Queues};
 use crate::apply::write_batch::WriteBatch;
+use crate::budget::{COST_MAX, LINE_COST, LINE_SEARCH_COST};
 use crate::facts::auth::Auth;
 use crate::facts::lease::refuse_notice;
 use crate::facts::permission::Caller;
-use crate::read::range::COST_MAX;
 use crate::{DataSize, ReadError};
 
 /// Maximum cost of all that a limited command reads: its keys, its ranges, its lines, and the keys that it replaces.
@@ -59,7 +58,7 @@ impl BatchLedger<'_, '_> {
     }
 
     fn permit_lease(&mut self, lease: LeaseId) -> Result<(), Rejection> {
-        self.caller.may_write_lease(self.batch.leases(), lease)?;
+        self.caller.may_write_lease(self.batch.leases(), lease, self.batch.budget())?;
         self.permitted = lease;
         Ok(())
     }
@@ -125,7 +124,7 @@ impl Ledger for BatchLedger<'_, '_> {
         if let Owner::Participant(lease) = owner
             && self.is_foreign(lease)
         {
-            return Ok(self.caller.may_use_lease(self.batch.leases(), lease)?);
+            return Ok(self.caller.may_use_lease(self.batch.leases(), lease, self.batch.budget())?);
         }
         let Caller { identity, rights } = self.caller;
         if rights.is_all() || (identity.grant.is_none() && !rights.has_granted(Right::TakePart)) {
@@ -202,6 +201,7 @@ impl Ledger for BatchLedger<'_, '_> {
         if victim.mod_revision == self.batch.revision() {
             return Err(Rejection::DuplicateKey.into());
         }
+        self.batch.budget().spend_on_detaching(&victim);
         self.batch.delete_live(victim);
         Ok(())
     }

@@ -10,10 +10,10 @@ use model::{
     Rejection, Revision, TxnRequest, TxnResponse,
 };
 
-use crate::apply::budget::Budget;
 use crate::apply::write_batch::WriteBatch;
+use crate::budget::{Budget, COST_MAX};
 use crate::layers::ReadView;
-use crate::read::range::{self, Answer, COST_MAX, Keys, KeysAt, ReadBounds, cost};
+use crate::read::range::{self, Answer, Keys, KeysAt, ReadBounds, cost};
 use crate::{Fault, ReadError};
 
 /// Maximum size in bytes of the answers to all ranges of a transaction with several ranges.

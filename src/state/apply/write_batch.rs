@@ -15,18 +15,18 @@ use model::{
 };
 use parking_lot::RwLock;
 
-use crate::apply::budget::{Budget, DELETE_COST};
+use crate::budget::{Budget, COST_MAX, DELETE_COST};
 use crate::copies::Copies;
 use crate::facts::lease::LeaseTable;
 use crate::layers::ReadView;
 use crate::read::count::count_by;
 use crate::read::key_counts::{self, BLOCK_KEYS_MAX};
 use crate::read::lookup;
-use crate::read::range::{COST_MAX, Keys, cost};
+use crate::read::range::{Keys, cost};
 use crate::read::read_parts::{Piece, ReadParts, Recorder};
 use crate::read::scan::{self, Lane, Merge};
 use crate::stored::{Candidate, Version};
-use crate::{DataSize, Fault, ReadError};
+use crate::{Fault, ReadError};
 
 /// Number of keys up to which a linear search is used. Most commands have fewer, and an index costs more than that
 /// search.
@@ -56,7 +56,7 @@ pub(crate) struct WriteBatch<'a> {
     /// The cost from which a recipe is refused.
     cost_max: usize,
     budget: Budget,
-    /// [Weight](DataSize::weight) of the lines that the ends of leases may still examine before the command needs a turn.
+    /// [Weight](crate::DataSize::weight) of the lines that the ends of leases may still examine before the command needs a turn.
     pub(crate) end_lines_left: Cell<i64>,
     granted: Vec<Granted>,
     ended: Vec<LeaseId>,
@@ -152,8 +152,9 @@ impl<'a> WriteBatch<'a> {
         if self.events.is_empty() { self.view.revision } else { self.revision() }
     }
 
-    pub(crate) fn finish(self) -> Written {
-        Written { events: self.events, granted: self.granted, ended: self.ended }
+    /// Returns the writes, and the rest of the budget.
+    pub(crate) fn finish(self) -> (Written, Budget) {
+        (Written { events: self.events, granted: self.granted, ended: self.ended }, self.budget)
     }
 
     fn find(&self, key: &[u8]) -> Option<&Event> {
@@ -368,7 +369,7 @@ impl<'a> WriteBatch<'a> {
                 for found in self.scan(range) {
                     let victim = found?.into_owned_kv(&mut copies)?;
                     self.cost.set(self.cost.get() + cost(&victim));
-                    self.budget.spend(DELETE_COST * DataSize::of(&victim).units());
+                    self.budget.spend_on_deleting(&victim);
                     self.budget.check()?;
                     events.push(delete_event(victim, revision));
                 }

@@ -13,10 +13,11 @@ use recipes::names::{VERBATIM_NAMESPACE, notified_session};
 use recipes::sync::candidacy_of_leader;
 use recipes::{InUse, ResourceCounts, SESSION_RECORDS, contender_key, is_session_record, lists_keys};
 
+use crate::budget::Budget;
 use crate::format::{self, LeaseRecord};
 use crate::{DataSize, Fault};
 
-/// Maximum number of exempt keys that the check of a lease passes. One request can cause thousands of these checks.
+/// Maximum number of exempt keys that the check of a lease skips.
 const EXEMPT_KEYS_MAX: usize = 100;
 
 /// Maximum number of leases of a user other than root, or of a subject with all its tokens.
@@ -70,26 +71,32 @@ impl Lease {
     /// A lease without keys belongs to its owner alone. One with keys belongs to every client that may write all of
     /// them, as in etcd. The owner needs less: a right to each key that it has attached itself, directly or by a recipe.
     /// Until it has attached one, nothing shows the tenant of the lease. So a token must have the rights of the granting one.
-    fn permit(&self, id: LeaseId, identity: &Identity, rights: &Rights) -> Result<(), Rejection> {
+    fn permit(&self, id: LeaseId, identity: &Identity, rights: &Rights, budget: &Budget) -> Result<(), Rejection> {
         let is_permitted = if rights.is_all() {
             true
         } else if identity.owns(&self.owner) {
             let is_given = |key: &Bytes| self.is_given_to_owner(key, id);
-            let has_own_key = !self.keys.iter().take(EXEMPT_KEYS_MAX).all(is_given);
-            let is_of_tenant = has_own_key || *identity.lease_owner() == *self.owner;
-            is_of_tenant && self.is_within(rights, &OWN_KEYS, is_given)
+            let mut first_keys = self.keys.iter().take(EXEMPT_KEYS_MAX).inspect(|key| budget.spend_on_examining(key));
+            let is_of_tenant = *identity.lease_owner() == *self.owner || !first_keys.all(is_given);
+            is_of_tenant && self.is_within(rights, &OWN_KEYS, budget, is_given)
         } else {
             let is_given = |key: &Bytes| self.has_cause_of(key, id);
             // Any client that can attach a key may have granted a lease without an owner.
             let may_have_granted = || self.owner.is_empty() && OWN_KEYS.iter().any(|right| rights.has_granted(*right));
-            (!self.keys.is_empty() || may_have_granted()) && self.is_within(rights, &[Right::Write], is_given)
+            (!self.keys.is_empty() || may_have_granted()) && self.is_within(rights, &[Right::Write], budget, is_given)
         };
-        if is_permitted { Ok(()) } else { Err(Rejection::PermissionDenied) }
+        if is_permitted { budget.check() } else { Err(Rejection::PermissionDenied) }
     }
 
     /// Whether a client has one of the `needed` rights to each key, apart from exempt ones.
-    fn is_within(&self, rights: &Rights, needed: &[Right], is_exempt: impl Fn(&Bytes) -> bool) -> bool {
-        let mut beyond = rights.beyond(needed, &self.keys);
+    fn is_within(
+        &self,
+        rights: &Rights,
+        needed: &[Right],
+        budget: &Budget,
+        is_exempt: impl Fn(&Bytes) -> bool,
+    ) -> bool {
+        let mut beyond = rights.beyond(needed, &self.keys, |key| budget.spend_on_examining(key));
         beyond.by_ref().take(EXEMPT_KEYS_MAX).all(is_exempt) && beyond.next().is_none()
     }
 
@@ -259,13 +266,26 @@ impl LeaseTable {
     }
 
     /// Checks that a client has the rights to attach keys to a lease, renew it and end it. A missing lease is not refused here.
-    pub(crate) fn permit(&self, id: LeaseId, identity: &Identity, rights: &Rights) -> Result<(), Rejection> {
-        self.leases.get(&id).map_or(Ok(()), |lease| lease.permit(id, identity, rights))
+    /// One command can check thousands of leases, so the check spends its `budget`.
+    pub(crate) fn permit(
+        &self,
+        id: LeaseId,
+        identity: &Identity,
+        rights: &Rights,
+        budget: &Budget,
+    ) -> Result<(), Rejection> {
+        self.leases.get(&id).map_or(Ok(()), |lease| lease.permit(id, identity, rights, budget))
     }
 
     /// As [`Self::permit`], for a client that uses the lease as its own. A foreign lease does not exist for that.
-    pub(crate) fn permit_use(&self, id: LeaseId, identity: &Identity, rights: &Rights) -> Result<(), Rejection> {
-        self.permit(id, identity, rights)?;
+    pub(crate) fn permit_use(
+        &self,
+        id: LeaseId,
+        identity: &Identity,
+        rights: &Rights,
+        budget: &Budget,
+    ) -> Result<(), Rejection> {
+        self.permit(id, identity, rights, budget)?;
         if self.is_foreign(id, identity) { Err(Rejection::LeaseNotFound) } else { Ok(()) }
     }
 
@@ -277,6 +297,7 @@ impl LeaseTable {
         ended: &[LeaseId],
         identity: &Identity,
         rights: &Rights,
+        budget: &Budget,
     ) -> Result<(), Rejection> {
         let ended: BTreeSet<&LeaseId> = ended.iter().collect();
         for Event { kv, previous, .. } in events {
@@ -289,7 +310,7 @@ impl LeaseTable {
             {
                 return Err(Rejection::PermissionDenied);
             }
-            lease_with_record(before).map_or(Ok(()), |lease| lease.permit(before, identity, rights))?;
+            lease_with_record(before).map_or(Ok(()), |lease| lease.permit(before, identity, rights, budget))?;
         }
         Ok(())
     }
@@ -333,14 +354,16 @@ impl LeaseTable {
     /// Whether a client ends a lease when it deletes the lease's own key. It does not if the lease has keys of others too.
     /// A client other than the owner needs the right to write the further keys, because the end deletes them.
     pub(crate) fn ends_for(&self, id: LeaseId, identity: &Identity, rights: &Rights) -> bool {
+        // The command has paid for all keys of the lease.
+        let paid = &Budget::unlimited();
         self.leases.get(&id).is_some_and(|lease| {
             let is_owner = identity.owns(&lease.owner);
             let is_given =
                 |key: &Bytes| if is_owner { lease.is_given_to_owner(key, id) } else { lease.has_cause_of(key, id) };
             let is_exempt = |key: &Bytes| is_given(key) || is_session_record(key, id);
             let is_own_key = |key: &Bytes| lease.key.as_ref() == Some(key);
-            lease.is_within(rights, &OWN_KEYS, is_exempt)
-                && (is_owner || lease.is_within(rights, &[Right::Write], |key| is_exempt(key) || is_own_key(key)))
+            lease.is_within(rights, &OWN_KEYS, paid, is_exempt)
+                && (is_owner || lease.is_within(rights, &[Right::Write], paid, |key| is_exempt(key) || is_own_key(key)))
         })
     }
 

@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use model::{Command, DeleteRequest, Identity, LeaseId, Op, PutRequest, Rejection, Right, Rights, TxnRequest};
 use parking_lot::RwLock;
 
+use crate::budget::Budget;
 use crate::facts::auth::Auth;
 use crate::facts::lease::LeaseTable;
 
@@ -18,25 +19,26 @@ pub(crate) struct Caller<'a> {
     pub(crate) rights: &'a Rights,
 }
 
-/// Refuses a command that `identity` may not execute.
+/// Refuses a command that `identity` may not execute. The checks of leases spend `budget`.
 pub(crate) fn permit(
     auth: &Auth,
     leases: &RwLock<LeaseTable>,
     identity: &Identity,
     command: &Command,
+    budget: &Budget,
 ) -> Result<(), Rejection> {
     let caller = || auth.present_rights(identity).map(|rights| Caller { identity, rights });
     match command {
-        Command::Put(put) => caller()?.may_put(leases, put),
+        Command::Put(put) => caller()?.may_put(leases, put, budget),
         Command::Delete(delete) => caller()?.may_delete(delete),
-        Command::Txn(txn) => caller()?.may_txn(leases, txn),
+        Command::Txn(txn) => caller()?.may_txn(leases, txn, budget),
         Command::LeaseGrant { id, .. } if is_taken(*id, identity) => Err(Rejection::LeaseExists),
         // Without a user the lease would have no owner.
         Command::LeaseGrant { .. } => auth.permit_user(identity),
-        Command::LeaseTtl { id, .. } => caller()?.may_use_lease(leases, *id),
-        Command::LeaseRevoke { id } => caller()?.may_write_lease(leases, *id),
+        Command::LeaseTtl { id, .. } => caller()?.may_use_lease(leases, *id, budget),
+        Command::LeaseRevoke { id } => caller()?.may_write_lease(leases, *id, budget),
         // The guards have a check of their own.
-        Command::Guarded { command, .. } => permit(auth, leases, identity, command),
+        Command::Guarded { command, .. } => permit(auth, leases, identity, command, budget),
         Command::Recipe(_) => Ok(()),
         Command::Compact { .. }
         | Command::LeaseExpire { .. }
@@ -57,9 +59,9 @@ fn is_taken(lease: LeaseId, identity: &Identity) -> bool {
 }
 
 impl Caller<'_> {
-    fn may_put(self, leases: &RwLock<LeaseTable>, put: &PutRequest) -> Result<(), Rejection> {
+    fn may_put(self, leases: &RwLock<LeaseTable>, put: &PutRequest, budget: &Budget) -> Result<(), Rejection> {
         self.may_put_key(put)?;
-        self.may_use_lease(leases, put.lease)
+        self.may_use_lease(leases, put.lease, budget)
     }
 
     fn may_put_key(self, put: &PutRequest) -> Result<(), Rejection> {
@@ -68,13 +70,27 @@ impl Caller<'_> {
     }
 
     /// Checks that the caller may use a lease as its own: attach its keys to it, or change its TTL.
-    pub(crate) fn may_use_lease(self, leases: &RwLock<LeaseTable>, id: LeaseId) -> Result<(), Rejection> {
-        if self.depends_on_lease(id)? { leases.read().permit_use(id, self.identity, self.rights) } else { Ok(()) }
+    pub(crate) fn may_use_lease(
+        self,
+        leases: &RwLock<LeaseTable>,
+        id: LeaseId,
+        budget: &Budget,
+    ) -> Result<(), Rejection> {
+        if self.depends_on_lease(id)? {
+            leases.read().permit_use(id, self.identity, self.rights, budget)
+        } else {
+            Ok(())
+        }
     }
 
     /// Checks the right to attach a key to a lease on behalf of its owner, or to end it.
-    pub(crate) fn may_write_lease(self, leases: &RwLock<LeaseTable>, id: LeaseId) -> Result<(), Rejection> {
-        if self.depends_on_lease(id)? { leases.read().permit(id, self.identity, self.rights) } else { Ok(()) }
+    pub(crate) fn may_write_lease(
+        self,
+        leases: &RwLock<LeaseTable>,
+        id: LeaseId,
+        budget: &Budget,
+    ) -> Result<(), Rejection> {
+        if self.depends_on_lease(id)? { leases.read().permit(id, self.identity, self.rights, budget) } else { Ok(()) }
     }
 
     /// Whether these checks depend on the owner and the keys of the lease. No client passes them for a lease of the
@@ -92,10 +108,10 @@ impl Caller<'_> {
     }
 
     /// Checks each lease once, because many puts can name a lease with many keys.
-    fn may_txn(self, leases: &RwLock<LeaseTable>, txn: &TxnRequest) -> Result<(), Rejection> {
+    fn may_txn(self, leases: &RwLock<LeaseTable>, txn: &TxnRequest, budget: &Budget) -> Result<(), Rejection> {
         let mut named = BTreeSet::new();
         self.may_txn_keys(txn, &mut named)?;
-        named.into_iter().try_for_each(|id| leases.read().permit_use(id, self.identity, self.rights))
+        named.into_iter().try_for_each(|id| leases.read().permit_use(id, self.identity, self.rights, budget))
     }
 
     /// Checks both branches, including nested transactions: the choice of the branch must not reveal data that the user

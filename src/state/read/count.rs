@@ -2,8 +2,10 @@
 //!
 //! For an older revision, the events after it are subtracted.
 
+use std::cmp::Reverse;
+
 use bytes::Bytes;
-use model::{KeyRange, Revision};
+use model::{Change, KeyRange, Revision};
 use parking_lot::RwLock;
 
 use crate::layers::ReadView;
@@ -12,13 +14,29 @@ use crate::read::key_counts::{BLOCK_KEYS_MAX, BLOCK_KIB_MAX, Blocks, KeyCounts, 
 use crate::read::scan::Merge;
 use crate::{DataSize, Fault};
 
-/// Splits the blocks with too many keys. `view` is of the present state.
-pub(crate) fn split(counts: &RwLock<KeyCounts>, view: &ReadView) -> Result<(), Fault> {
+/// [Weight](DataSize::weight) of the blocks that one group of entries may always split.
+const SPLIT_WEIGHT_MIN: i64 = if cfg!(test) { 40 } else { 5_000 };
+
+/// Further weight that a group may split for each unit that it adds. A split reads twice as much as the block has gained since the last one.
+const SPLIT_PER_ADDED: i64 = 3;
+
+/// Splits blocks with too many keys. `view` is of the present state, after `changes`.
+///
+/// One write can fill thousands of blocks, and all other writes wait for the splits. So a group splits the largest ones, and later groups split the rest.
+pub(crate) fn split(counts: &RwLock<KeyCounts>, view: &ReadView, changes: &[Change]) -> Result<(), Fault> {
     if counts.read().full.is_empty() {
         return Ok(());
     }
-    let full = std::mem::take(&mut counts.write().full);
+    let events = changes.iter().flat_map(|change| change.events.iter());
+    let added: i64 = events.map(|event| DataSize::step(event).weight().max(0)).sum();
+    let mut weight_left = SPLIT_WEIGHT_MIN + SPLIT_PER_ADDED * added;
+    let mut full: Vec<_> = counts.read().full.iter().cloned().collect();
+    full.sort_by_cached_key(|start| Reverse(counts.read().blocks.get(start).map(|size| size.weight())));
     for start in full {
+        if weight_left <= 0 {
+            break;
+        }
+        counts.write().full.remove(&start);
         let (range, size) = {
             let counts = counts.read();
             let Some(range) = counts.range_of(&start) else { continue };
@@ -27,6 +45,7 @@ pub(crate) fn split(counts: &RwLock<KeyCounts>, view: &ReadView) -> Result<(), F
         if !is_full(size) {
             continue;
         }
+        weight_left -= size.weight();
         let keys = size.keys;
         let parts_count = (keys / (BLOCK_KEYS_MAX / 2)).max(1);
         let part_keys = (keys + parts_count - 1) / parts_count;

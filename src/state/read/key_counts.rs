@@ -57,7 +57,11 @@ impl KeyCounts {
             return Err(Fault::Damaged("number of keys"));
         }
         let size = DataSize { keys: record.get_i64(), kib: record.get_i64() };
-        self.blocks.insert(format::decode_key_count_key(key)?, size);
+        let start = format::decode_key_count_key(key)?;
+        if is_full(size) {
+            self.full.insert(start.clone());
+        }
+        self.blocks.insert(start, size);
         Ok(())
     }
 
@@ -92,11 +96,26 @@ impl KeyCounts {
         if is_full(size) {
             self.full.insert(start.clone());
         }
-        // The previous block extends over it, so that queues leave no empty blocks behind.
-        if size.keys == 0 && start != FIRST {
-            self.blocks.remove(&start);
+        // Deletes must not leave many small blocks behind, because the measure of a range visits all its blocks.
+        if step.weight() < 0 && is_small(size) {
+            let next = self.blocks.range::<Bytes, _>((Bound::Excluded(&start), Bound::Unbounded)).next();
+            if let Some(next) = next.map(|(next, _)| next.clone()) {
+                self.merge_into_previous(&next);
+            }
+            self.merge_into_previous(&start);
         }
         self.unflushed.insert(start);
+    }
+
+    /// Extends the previous block over the block that begins with `start`, if that one is empty or both together are small.
+    fn merge_into_previous(&mut self, start: &Bytes) {
+        let size = self.blocks[start];
+        let Some((previous, sum)) = self.blocks.range_mut::<Bytes, _>(..start).next_back() else { return };
+        if size.keys == 0 || is_small(*sum + size) {
+            *sum = *sum + size;
+            self.unflushed.extend([previous.clone(), start.clone()]);
+            self.blocks.remove(start);
+        }
     }
 
     /// Number of keys in each block.
@@ -171,6 +190,11 @@ impl KeyCounts {
 /// Whether a block has to be split.
 pub(super) const fn is_full(size: DataSize) -> bool {
     size.keys > BLOCK_KEYS_MAX || (size.kib > BLOCK_KIB_MAX && size.keys > 1)
+}
+
+/// Whether a block is at most half full.
+const fn is_small(size: DataSize) -> bool {
+    size.keys <= BLOCK_KEYS_MAX / 2 && size.kib <= BLOCK_KIB_MAX / 2
 }
 
 fn encode(size: DataSize) -> Bytes {

@@ -14,11 +14,7 @@ use crate::read::scan::Merge;
 use crate::{Fault, ReadError};
 
 /// Number of bytes of a key and its value that count as one more key. A transaction can keep all that it has read in memory: 256 MiB.
-const BYTES_OF_A_KEY: usize = 512;
-
-/// Maximum [cost] of what a command reads before it is refused more: about half a second, during which no other write is
-/// applied.
-pub(crate) const COST_MAX: usize = if cfg!(test) { 1_000 } else { 500_000 };
+pub(crate) const BYTES_OF_A_KEY: usize = 512;
 
 /// Number of bytes of a value that count as one more key in a sort by value. The sort compares each value many times.
 const SORTED_BYTES_OF_A_KEY: usize = 64;

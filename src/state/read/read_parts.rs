@@ -12,8 +12,9 @@ use bytes::Bytes;
 use model::{KeyRange, KeyValue};
 
 use crate::Fault;
+use crate::budget::COST_MAX;
 use crate::copies::Copies;
-use crate::read::range::{COST_MAX, after, cost};
+use crate::read::range::{after, cost};
 use crate::read::scan::Merge;
 use crate::stored::Candidate;
 

@@ -17,6 +17,7 @@ use recipes::InUse;
 
 use crate::apply::write_batch::WriteBatch;
 use crate::apply::{expiry, txn};
+use crate::budget::Budget;
 use crate::facts::auth::Auth;
 use crate::facts::lease::LeaseInfo;
 use crate::facts::tenants::Tenant;
@@ -309,7 +310,7 @@ impl Reader {
     ///
     /// The refusal that the machine would give in this state.
     pub fn permit(&self, identity: &Identity, command: &Command) -> Result<(), Rejection> {
-        permission::permit(&self.auth(), &self.shared.load().leases, identity, command)
+        permission::permit(&self.auth(), &self.shared.load().leases, identity, command, &Budget::limited(0))
     }
 
     /// Checks that a client may renew a lease: its owner if it has the rights to the keys that it has attached, and every
@@ -319,7 +320,7 @@ impl Reader {
     ///
     /// [`Rejection::PermissionDenied`].
     pub fn permit_renewal(&self, id: LeaseId, identity: &Identity, rights: &Rights) -> Result<(), Rejection> {
-        self.shared.load().leases.read().permit(id, identity, rights)
+        self.shared.load().leases.read().permit(id, identity, rights, &Budget::unlimited())
     }
 
     /// Whether another client owns a lease and chose its id. `identity` may mean an ended lease with this id, so it can

@@ -105,7 +105,7 @@ fn a_work_queue_shares_the_budget_with_guards_whether_or_not_it_is_in_memory() {
     let token = rig.reader().revision().next();
     for (folder, keys) in [("locks/x", 120), ("m", 450)] {
         for number in 0..keys {
-            run(&mut rig, &user, put(&format!("/a/{folder}/{number}"), "")).unwrap();
+            run(&mut rig, &user, put(&format!("/a/{folder}/{number}"), &"v".repeat(180))).unwrap();
         }
     }
     let [messages, holds, dead, attempts_max] = ["/a/m/", "/a/h/", "/a/d/", "/a/attempts"].map(bytes);
@@ -117,6 +117,28 @@ fn a_work_queue_shares_the_budget_with_guards_whether_or_not_it_is_in_memory() {
         assert_eq!(run(&mut rig, &user, guarded), Err(Rejection::RequestTooLarge));
         run(&mut rig, &user, take.clone()).unwrap();
     }
+}
+
+#[test]
+fn each_byte_of_a_work_queue_counts_towards_its_limit() {
+    let (mut rig, user) = (secured(), subject("u", &READ_WRITE, "/a/"));
+    run(&mut rig, &user, grant(1)).unwrap();
+    // Each message has less than a KiB, and costs nearly 3.
+    let write = |rig: &mut Rig, numbers: std::ops::Range<usize>, bytes: usize| {
+        numbers.for_each(|number| _ = run(rig, &user, put(&format!("/a/m/{number}"), &"v".repeat(bytes))).unwrap());
+    };
+    let [messages, holds, dead, attempts_max] = ["/a/m/", "/a/h/", "/a/d/", "/a/attempts"].map(bytes);
+    let take = Take { messages, holds, dead, attempts_max, session: Session::Existing(LeaseId::new(1)) };
+    let take =
+        |rig: &mut Rig| run(rig, &user, Command::Recipe(recipes::Command::Take(take.clone()).encode())).map(drop);
+    write(&mut rig, 0..300, 1000);
+    assert_eq!(take(&mut rig), Err(Rejection::RequestTooLarge));
+    write(&mut rig, 0..20, 0);
+    assert_eq!(take(&mut rig), Err(Rejection::RequestTooLarge));
+    write(&mut rig, 20..150, 0);
+    assert_eq!(take(&mut rig), Ok(()));
+    write(&mut rig, 0..150, 1000);
+    assert_eq!(take(&mut rig), Err(Rejection::RequestTooLarge), "the same for a queue in memory");
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! The record of garbage: where deletes and smaller values leave it, and when it is gone.
 
-use model::{Command, PutRequest, Revision};
+use model::{Command, PutRequest, Revision, Right, RightSet, Rights};
 
 use super::rig::{Rig, delete, put, put_request, span};
 
@@ -23,6 +23,34 @@ fn deleted_keys_are_garbage_of_their_range_until_a_merge() {
         reader.remove_garbage().unwrap();
         assert_eq!((reader.garbage_within(&deleted), reader.garbage(), rig.storage().tombstones()), (0, 0, 0));
     }
+}
+
+#[test]
+fn a_long_deleted_key_is_more_garbage() {
+    let (mut rig, key) = (Rig::in_memory(), "k".repeat(256));
+    rig.put(&key, "");
+    rig.flush();
+    rig.ok(delete(&key, ""));
+    rig.flush();
+    assert_eq!(rig.reader().garbage(), 1 + 4);
+}
+
+#[test]
+fn garbage_counts_for_the_users_that_may_change_its_keys() {
+    let mut rig = Rig::in_memory();
+    for prefix in ["a", "c"] {
+        fill(&mut rig, prefix);
+    }
+    rig.flush();
+    rig.ok(delete("a", "d"));
+    rig.flush();
+    let garbage = |right, ranges: &[(&str, &str)]| {
+        let granted: Vec<_> = ranges.iter().map(|(start, end)| (RightSet::of(&[right]), span(start, end))).collect();
+        Rights::new(false, &granted).measure_changeable(|range| rig.reader().garbage_within(range))
+    };
+    assert_eq!(garbage(Right::Write, &[("a", "b"), ("c", "d")]), 20);
+    assert_eq!(garbage(Right::TakePart, &[("a", "b")]), 10);
+    assert_eq!([garbage(Right::Read, &[("a", "d")]), garbage(Right::Write, &[("b", "c")])], [0, 0]);
 }
 
 #[test]

@@ -436,7 +436,7 @@ fn one_delete_of_a_user_ends_leases_with_a_limited_number_of_keys() {
     let mut rig = secured();
     let user = subject("u", &[Right::Read, Right::Write], "/pay/");
     // Each session has 2 keys, and counts as 4 more.
-    for session in 1..=16 {
+    for session in 1..=15 {
         ok(&mut rig, &user, acquire(new_session(session)));
     }
     let all = || delete(LOCK, "/pay/locks/orders0");
@@ -499,6 +499,61 @@ fn deleted_keys_cost_a_user_more_than_keys_that_it_reads() {
     let deletes = Command::Txn(TxnRequest { success, ..Default::default() });
     assert_eq!(rig.reply_to(user, deletes.clone()).result, Err(Rejection::RequestTooLarge));
     ok(&mut rig, &Identity::cluster(), deletes);
+}
+
+#[test]
+fn deleted_keys_cost_a_user_more_if_they_are_long() {
+    let (mut rig, user) = (secured(), subject("u", &[Right::Read, Right::Write], "/pay/"));
+    for number in 0..120 {
+        ok(&mut rig, &user, put(&format!("/pay/short/{number}"), ""));
+        ok(&mut rig, &user, put(&format!("/pay/long/{number:0240}"), ""));
+    }
+    ok(&mut rig, &user, delete("/pay/short/", "/pay/short0"));
+    assert_eq!(rig.reply_to(user, delete("/pay/long/", "/pay/long0")).result, Err(Rejection::RequestTooLarge));
+}
+
+#[test]
+fn deleted_keys_cost_a_user_more_if_they_are_on_a_lease() {
+    let (mut rig, user) = (secured(), subject("u", &[Right::Read, Right::Write], "/pay/"));
+    ok(&mut rig, &user, grant(1));
+    for number in 0..120 {
+        ok(&mut rig, &user, put(&format!("/pay/plain/{number}"), ""));
+        ok(&mut rig, &user, put_leased(&format!("/pay/leased/{number}"), 1));
+    }
+    let leased = || delete("/pay/leased/", "/pay/leased0");
+    ok(&mut rig, &user, delete("/pay/plain/", "/pay/plain0"));
+    assert_eq!(rig.reply_to(user, leased()).result, Err(Rejection::RequestTooLarge));
+    ok(&mut rig, &Identity::cluster(), leased());
+}
+
+#[test]
+fn the_checks_of_the_rights_to_leases_spend_the_budget_of_a_write() {
+    let (mut rig, owner) = (secured(), subject("u", &[Right::Read, Right::Write], "/"));
+    // This token has no right to the leaderships, so each check examines all of them.
+    let narrow = subject("u", &[Right::Read, Right::Write], "/pay");
+    for lease in 1..=10 {
+        ok(&mut rig, &owner, grant(lease));
+        for number in 0..30 {
+            ok(&mut rig, &owner, put_leased(&format!("/a/priority-elections/{lease}-{number}/leader"), lease));
+        }
+        ok(&mut rig, &owner, put_leased(&format!("/pay/kv/{lease}"), lease));
+    }
+    let puts = |leases: i64| {
+        let put = |lease| PutRequest {
+            key: format!("/pay/kv/{lease}").into(),
+            lease: LeaseId::new(lease),
+            ..PutRequest::default()
+        };
+        Command::Txn(TxnRequest { success: (1..=leases).map(put).map(Op::Put).collect(), ..Default::default() })
+    };
+    ok(&mut rig, &narrow, puts(3));
+    assert_eq!(rig.reply_to(narrow.clone(), puts(10)).result, Err(Rejection::RequestTooLarge));
+
+    for number in 0..10 {
+        ok(&mut rig, &owner, put_leased(&format!("/pay{number}/_sessions/1"), 1));
+    }
+    ok(&mut rig, &narrow, delete("/pay0", "/pay2"));
+    assert_eq!(rig.reply_to(narrow, delete("/pay2", "/pay:")).result, Err(Rejection::RequestTooLarge));
 }
 
 #[test]

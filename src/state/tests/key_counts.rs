@@ -32,6 +32,40 @@ fn full_blocks_are_split_and_empty_ones_go() {
 }
 
 #[test]
+fn small_neighbours_are_merged() {
+    for mut rig in Rig::both() {
+        rig.apply((0..120).map(|n| put(&format!("k{n:03}"), "v")));
+        for n in (0..120).rev().filter(|n| n % 2 == 1) {
+            rig.ok(delete(&format!("k{n:03}"), ""));
+        }
+        let merged = blocks(&rig);
+        assert_eq!(merged.iter().sum::<i64>(), 60);
+        assert!(merged.windows(2).all(|pair| pair[0] + pair[1] > 2), "{merged:?}");
+        rig.flush();
+        rig.restart();
+        assert_eq!(blocks(&rig), merged, "the store keeps them");
+    }
+}
+
+#[test]
+fn later_writes_split_the_rest_of_many_full_blocks() {
+    let mut rig = Rig::in_memory();
+    let to_each_block = |suffix: &'static str| (0..50).map(move |n| put(&format!("k{n:02}{suffix}"), "v"));
+    rig.apply(to_each_block("a").chain(to_each_block("b")));
+    rig.apply(to_each_block("c").chain(to_each_block("d")));
+    assert_eq!(blocks(&rig), [4; 50]);
+    rig.apply(to_each_block("e"));
+    rig.apply(["f", "g"].map(|suffix| put(&format!("k49{suffix}"), "v")));
+    assert_eq!(blocks(&rig).iter().max(), Some(&5), "the largest block comes first");
+    rig.flush();
+    rig.restart();
+    for _ in 0..2 {
+        rig.put("k00a", "w");
+    }
+    assert!(!blocks(&rig).contains(&5), "{:?}", blocks(&rig));
+}
+
+#[test]
 fn an_older_revision_has_the_count_of_its_time() {
     for mut rig in Rig::both() {
         let before = rig.apply((0..30).map(|n| put(&format!("k{n:02}"), "v"))).batch.revision;

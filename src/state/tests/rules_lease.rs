@@ -297,7 +297,7 @@ proptest! {
         let rights = Rights::new(false, &granted);
         let may = |key: &Bytes| granted.iter().any(|(_, range)| range.contains(key));
         prop_assert_eq!(rights.may_with_any(Right::Write, &keys).is_ok(), keys.iter().any(may));
-        prop_assert!(rights.beyond(&[Right::Write], &keys).eq(keys.iter().filter(|key| !may(key))));
+        prop_assert!(rights.beyond(&[Right::Write], &keys, |_| ()).eq(keys.iter().filter(|key| !may(key))));
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use super::http::request;
 use super::members::CALM;
 use super::network::{Condition, Network};
 use super::run::{Run, longest_gap};
@@ -31,6 +32,8 @@ async fn k31_an_isolated_follower_returns_without_an_election() {
     run.sleep(ISOLATION).await;
     let alone = run.cluster.until("what one says that is alone", async || run.cluster.status(follower).await).await;
     assert_eq!((alone.raft_term, alone.leader), (before.0, 0), "what the follower knows when it was alone for long");
+    let sessions = request(&run.cluster.members[follower].client_url, "GET", "/v1/sessions?ids=1f", "", "").await;
+    assert_eq!(sessions.unwrap().status, 503, "the follower cannot know that a session has ended");
     run.cluster.network.heal();
     run.caught_up(follower, leader).await;
     let to = run.now();

@@ -13,7 +13,8 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tonic::Code;
 
-use crate::auth::{add_user, auth, grant_role, log_in, secured_with, with};
+use crate::auth::{add_user, auth, grant_role, log_in, secured_with, secured_with_signed_tokens, with};
+use crate::gateway::{read_until, send};
 use crate::support::{Member, PATIENCE, assert_refused, put};
 use crate::watch::Stream;
 
@@ -198,6 +199,18 @@ async fn unfinished_requests_block_no_other_user_no_login_and_no_probe() {
             assert!(answer.starts_with("HTTP/1.1 200 "), "{path}: {answer}");
         }
     }
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn unfinished_anonymous_requests_do_not_block_the_first_request_with_a_signed_token() {
+    let member = secured_with_signed_tokens(Options { max_concurrent_streams: 20_000, ..Options::default() }).await;
+    let _flood = unfinished_requests(&member, "bogus").await;
+    let large = RangeRequest { key: vec![b'b'; 20_000].into(), ..Default::default() };
+    member.kv().await.range(with(Some(&log_in(&member, "root").await), large)).await.expect("the pool of its user");
+    let keepalives = r#"{"ID":1}"#.repeat(3000);
+    let refused = read_until(&mut send(&member, "/v3/lease/keepalive", "", &keepalives).await, "\r\n").await;
+    assert!(refused.starts_with("HTTP/1.1 429 "), "{refused}");
     member.stop().await;
 }
 

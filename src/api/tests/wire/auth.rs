@@ -98,6 +98,20 @@ pub(crate) async fn secured_with(options: Options) -> Member {
     member
 }
 
+/// A member with authentication and the user root. Its logins return JSON Web Tokens.
+pub(crate) async fn secured_with_signed_tokens(options: Options) -> Member {
+    let folder = tempfile::tempdir().expect("a folder");
+    let secret = folder.path().join("secret");
+    std::fs::write(&secret, "a secret").expect("written");
+    let tokens = format!("jwt,sign-method=HS256,priv-key={}", secret.display()).parse().expect("tokens");
+    let member = Member::start_with_auth(options, |auth| auth.tokens = tokens).await;
+    let mut auth = auth(&member).await;
+    auth.user_add(add_user("root")).await.expect("a user");
+    auth.user_grant_role(grant_role("root", "root")).await.expect("a role");
+    auth.auth_enable(pb::AuthEnableRequest {}).await.expect("it is on");
+    member
+}
+
 type Call = fn(Channel, Option<String>) -> BoxFuture<'static, Code>;
 
 fn code<T>(answer: Result<T, Status>) -> Code {

@@ -1,11 +1,11 @@
 //! Every refusal of etcd's Auth service, with its code and text.
 
-use node::TokenKind;
+use api::Options;
 use proto::etcdserverpb as pb;
 use tokio::task::JoinSet;
 use tonic::Code;
 
-use crate::auth::{READ, add_role, add_user, allow, auth, get, grant_role, log_in, with};
+use crate::auth::{READ, add_role, add_user, allow, auth, get, grant_role, log_in, secured_with_signed_tokens, with};
 use crate::support::{Member, assert_refused};
 
 #[tokio::test]
@@ -44,7 +44,8 @@ async fn changes_of_users_and_roles_are_refused_in_etcds_words() {
 #[tokio::test]
 async fn more_passwords_than_can_wait_are_too_many_requests() {
     // Hashing takes far longer than sending all requests.
-    let member = Member::start_with_auth(|auth| auth.bcrypt_cost = "12".parse().expect("a cost")).await;
+    let member =
+        Member::start_with_auth(Options::default(), |auth| auth.bcrypt_cost = "12".parse().expect("a cost")).await;
     let client = auth(&member).await;
     let mut asked = JoinSet::new();
     for number in 0..1000 {
@@ -65,15 +66,8 @@ async fn more_passwords_than_can_wait_are_too_many_requests() {
 /// Simple tokens never have an old revision: it is that of the moment of use.
 #[tokio::test]
 async fn a_json_web_token_is_worthless_after_the_next_change() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let secret = folder.path().join("secret");
-    std::fs::write(&secret, "a secret").expect("written");
-    let tokens: TokenKind = format!("jwt,sign-method=HS256,priv-key={}", secret.display()).parse().expect("tokens");
-    let member = Member::start_with_auth(|auth| auth.tokens = tokens).await;
+    let member = secured_with_signed_tokens(Options::default()).await;
     let mut auth = auth(&member).await;
-    auth.user_add(add_user("root")).await.expect("a user");
-    auth.user_grant_role(grant_role("root", "root")).await.expect("a role");
-    auth.auth_enable(pb::AuthEnableRequest {}).await.expect("it is on");
     let token = log_in(&member, "root").await;
     let mut kv = member.kv().await;
     for _ in 0..2 {

@@ -58,13 +58,13 @@ impl Member {
     }
 
     /// A member with other options for authentication.
-    pub(crate) async fn start_with_auth(change: impl FnOnce(&mut AuthConfig)) -> Self {
+    pub(crate) async fn start_with_auth(options: Options, change: impl FnOnce(&mut AuthConfig)) -> Self {
         let data = tempfile::tempdir().expect("a directory");
         let mut config = config(&data, Upkeep::default());
         change(&mut config.auth);
         let node = Node::start(config).await.expect("a member");
         node.announced().await;
-        Self::serve(node, Options::default(), data).await
+        Self::serve(node, options, data).await
     }
 
     /// One of two members that are restored from a backup. The other never starts.

@@ -370,7 +370,7 @@ async fn check(rest: &Rest, set: &ConfigSet, content: &Content) -> Result<(), Pr
     let value = |(key, item): (&String, &Item)| Ok((key.clone(), plain(&rest.vault.open(set, key, item)?)));
     let instance = || content.items.iter().map(value).collect::<Result<Map<String, Value>, Problem>>();
     let instance = rest.rendering.run(&set.namespace, size(&content.items), instance).await?;
-    schema::validate(rest, &set.namespace, text, Value::Object(instance)).await
+    schema::check(rest, &set.namespace, text.into(), Some(instance)).await
 }
 
 /// The problem of a release with more changes than a draft can lose at once.

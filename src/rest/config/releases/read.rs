@@ -127,8 +127,10 @@ impl HeldRelease {
     async fn read(rest: &Rest, caller: &Identity, set: &ConfigSet, version: u64) -> Result<Option<Self>, Problem> {
         let Some((made_at, release)) = read_release(rest, caller, set, version).await? else { return Ok(None) };
         let counted = async move {
-            let memory =
-                rest.handle.reserve_followed(caller.tenant(), memory_of(&release)).map_err(Problem::of_read)?;
+            let memory = rest
+                .handle
+                .reserve_followed(caller.tenant(), set.namespace.as_str(), memory_of(&release))
+                .map_err(Problem::of_read)?;
             Ok((release, memory))
         };
         let content = rest.releases.held.get_or_make((release_key(&set.prefix(), version), made_at), counted).await?;

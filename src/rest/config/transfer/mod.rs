@@ -360,7 +360,7 @@ impl CheckedSet {
         }
         let schema = incoming.schema.as_ref().map(Value::to_string);
         if let Some(schema) = &schema {
-            schema::check(rest, namespace, schema.clone().into()).await?;
+            schema::check(rest, namespace, schema.clone().into(), None).await?;
         }
         Ok(Self { set, content: Content { items, schema } })
     }

@@ -31,7 +31,7 @@ async fn until_gone(client: Client, session: &str) {
 async fn many_known_claims_count_for_the_user() {
     let member = Member::start().await;
     let (client, session) = (member.client, member.client.session().await);
-    let all = member.handle().reserve_followed("", 1 << 30).expect("the first reservation");
+    let all = member.handle().reserve_followed("", "default", 1 << 30).expect("the first reservation");
     let mut events = follow(client, &session).await;
     events.expect("session").await;
     // The last claim exceeds the memory that needs no reservation.

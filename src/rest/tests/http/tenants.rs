@@ -191,8 +191,8 @@ async fn a_refusal_names_the_lock_that_the_caller_may_not_read() {
     };
     let refused = put(&log_in(&member, "alice").await).await.problem(403, "permission-denied");
     let detail = refused["detail"].as_str().expect("a text");
-    let needed = r#"read permission for keys that begin with "/default/locks/pay/", "/default/_meta/locks/pay/", and for "/default/locks/pay", "#;
-    assert!(detail.contains(needed), "{detail}");
+    let needed = r#"read permission for keys that begin with "/default/locks/pay/", and for "/default/locks/pay""#;
+    assert!(detail.ends_with(needed), "{detail}");
     let refused = put(&issuer.token("a", "kv:write")).await.problem(403, "permission-denied");
     assert_eq!(refused["missing"], json!({"scope": "locks:read", "keys": "/default/locks/pay"}));
     member.stop().await;

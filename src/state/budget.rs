@@ -1,13 +1,16 @@
 //! The work that one command of a user other than root may cause. All other writes wait for this work.
 //!
-//! Its guards, its reads, its deletes and the leases that end with it all spend the same budget. So a client cannot add
-//! up the limits of these parts. The unit is the [cost](crate::read::range::cost) of reading a key with a short value.
+//! Its guards, the checks of its rights to leases, its reads, its deletes and the leases that end with it all spend the same budget. So a client cannot add
+//! up the limits of these parts. The unit is the cost of reading a key with a short value.
 
 use std::cell::Cell;
 
-use model::Rejection;
+use model::{KeyValue, Rejection};
 
-use crate::read::range::COST_MAX;
+use crate::DataSize;
+
+/// Maximum cost of the reads of one command: about half a second, during which no other write is applied.
+pub(crate) const COST_MAX: usize = if cfg!(test) { 1_000 } else { 500_000 };
 
 /// The budget of one command. Members estimate the size of a write before they propose it. The budget stops writes that the
 /// estimate misses.
@@ -22,6 +25,18 @@ pub(crate) const LINE_SEARCH_COST: usize = if cfg!(test) { 4 } else { 250 };
 
 /// Cost of each unit of the [weight](crate::DataSize::weight) of deleted data.
 pub(crate) const DELETE_COST: usize = 3;
+
+/// Number of bytes of a key in a deleted range that add 1 to its cost. The member compares the key many times, and copies it into its indexes.
+const DELETED_KEY_BYTES: usize = 48;
+
+/// Further cost of a deleted key that is on a lease. The lease has an index of its keys, and a record in the store for each.
+const DETACH_COST: usize = 5;
+
+/// Cost of each key that the check of the rights to a lease examines.
+const EXAMINE_COST: usize = 2;
+
+/// Number of bytes of such a key that add 1 to its cost.
+const EXAMINED_BYTES: usize = 256;
 
 /// The rest of a command's budget.
 #[derive(Debug)]
@@ -44,6 +59,22 @@ impl Budget {
 
     pub(crate) fn spend(&self, cost: usize) {
         self.0.set(self.left().saturating_sub(cost));
+    }
+
+    /// Counts a key of a deleted range.
+    pub(crate) fn spend_on_deleting(&self, deleted: &KeyValue) {
+        self.spend(DELETE_COST * DataSize::of(deleted).units() + deleted.key.len() / DELETED_KEY_BYTES);
+        self.spend_on_detaching(deleted);
+    }
+
+    /// Counts the removal of a deleted key from its lease, if it has one.
+    pub(crate) fn spend_on_detaching(&self, deleted: &KeyValue) {
+        self.spend(if deleted.lease.is_some() { DETACH_COST } else { 0 });
+    }
+
+    /// Counts a key that the check of the rights to a lease examines.
+    pub(crate) fn spend_on_examining(&self, key: &[u8]) {
+        self.spend(EXAMINE_COST + key.len() / EXAMINED_BYTES);
     }
 
     pub(crate) fn refund(&self, cost: usize) {
