@@ -14,7 +14,7 @@ fn place(mode: char) -> Place {
 }
 
 fn record(id: i64) -> Bytes {
-    format!("/-/_meta/{id:x}").into()
+    format!("/-/_meta/rw-locks/a/{id:x}").into()
 }
 
 fn with_leases(count: i64) -> MemoryLedger {

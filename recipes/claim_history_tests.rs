@@ -53,8 +53,8 @@ fn places() -> impl Strategy<Value = Vec<Place>> {
 fn record_of(places: &[Place], id: i64) -> Option<Bytes> {
     match places {
         [Place::Mutex { .. } | Place::Permits { .. }] => None,
-        [Place::Writer { .. } | Place::Reader { .. }] => Some(format!("/n/_meta/rw/{id:x}").into()),
-        _ => Some(format!("/n/_meta/set/{id:x}").into()),
+        [Place::Writer { .. } | Place::Reader { .. }] => Some(format!("/n/_meta/rw-locks/a/{id:x}").into()),
+        _ => Some(format!("/n/_meta/lock-sets/a/{id:x}").into()),
     }
 }
 
@@ -125,7 +125,7 @@ impl Twins {
             Step::Amend(id, down) => {
                 let prefix = Bytes::from(RW);
                 let change = if down { Amendment::Downgrade(prefix) } else { Amendment::Upgrade(prefix) };
-                let amend = Amend { record: format!("/n/_meta/rw/{id:x}").into(), token: None, change };
+                let amend = Amend { record: format!("/n/_meta/rw-locks/a/{id:x}").into(), token: None, change };
                 self.both(|store| drop(store.run(amend.clone())));
             }
             Step::Limit(limit) => {

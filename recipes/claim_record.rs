@@ -2,17 +2,17 @@
 //!
 //! The record of a claim on one line is the claim's own key. It is a separate key on the same lease if the claim has
 //! several keys, or if its key must not be rewritten (the order in a read-write lock depends on that). Then it lists
-//! the claim's keys, and lies below `/<namespace>/_meta/`.
+//! the claim's keys, and lies below `/<namespace>/_meta/rw-locks/` or `/<namespace>/_meta/lock-sets/`.
 //!
 //! Other clients may write anything there. Unreadable values count as empty.
 
 use bytes::Bytes;
-use model::{KeyValue, namespace_of};
+use model::KeyValue;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::RecordBound;
 use crate::stored_json::number_after;
+use crate::{RecordBound, lists_keys};
 
 /// Maximum number of places of one claim.
 pub const PLACES_MAX: usize = 64;
@@ -64,13 +64,12 @@ impl ClaimRecord {
         record.unwrap_or_else(|| Self { ended: value.starts_with(ENDED), ..Self::default() })
     }
 
-    /// Parses the record in a key. Only a separate record lists other keys: each client of a lock or an election chooses
+    /// Parses the record in a key. Only a separate record [lists other keys](lists_keys): each client of a lock or an election chooses
     /// the value of its own key.
     #[must_use]
     pub fn of(kv: &KeyValue) -> Self {
-        let is_separate = namespace_of(&kv.key).is_some_and(|(_, rest)| rest.starts_with(b"_meta/"));
         let record = Self::read(&kv.value);
-        if is_separate { record } else { Self { keys: Vec::new(), shared: None, ..record } }
+        if lists_keys(&kv.key) { record } else { Self { keys: Vec::new(), shared: None, ..record } }
     }
 
     /// The value of the record. It is empty when all fields are, like the value that etcd's clients write.

@@ -47,7 +47,7 @@ fn claim(id: i64, places: &[Place]) -> Claim {
     Claim {
         session: Session::Existing(lease(id)),
         places: places.to_vec(),
-        record: apart.then(|| format!("/ns/_meta/{id:x}").into()),
+        record: apart.then(|| format!("/ns/_meta/lock-sets/a/{id:x}").into()),
         enqueue: FOREVER,
         hold: Bytes::new(),
         meta: Bytes::new(),
@@ -327,13 +327,24 @@ fn a_record_reaches_no_keys_but_those_of_its_own_lease() {
     ledger.put_all([
         ("theirs".into(), Bytes::new(), lease(2)),
         ("mine".into(), Bytes::new(), lease(1)),
-        ("/ns/_meta/1".into(), keys.write(), lease(1)),
+        ("/ns/_meta/lock-sets/a/1".into(), keys.write(), lease(1)),
     ]);
-    let forged = GiveUp { record: "/ns/_meta/1".into(), token: None, extent: GiveUpExtent::Whole };
+    let forged = GiveUp { record: "/ns/_meta/lock-sets/a/1".into(), token: None, extent: GiveUpExtent::Whole };
     ledger.run(forged);
     let left: Vec<_> = ledger.range(&KeyRange::prefix("".into())).map(|kv| kv.key.clone()).collect();
     assert!(left.is_empty() || left == ["theirs"], "{left:?}");
     assert!(ledger.get(b"theirs").unwrap().is_some() && ledger.get(b"mine").unwrap().is_none());
+}
+
+/// Clients can campaign under any other name below `_meta/`, with a value of their choice.
+#[test]
+fn only_the_folders_of_separate_records_list_keys() {
+    let mut ledger = with_leases(1);
+    let (session, candidacy) = ("/ns/_sessions/1", "/ns/_meta/x/1");
+    let keys = ClaimRecord { keys: vec![candidacy.into(), session.into()], ..ClaimRecord::default() };
+    ledger.put_all([(session.into(), Bytes::new(), lease(1)), (candidacy.into(), keys.write(), lease(1))]);
+    ledger.run(GiveUp { record: candidacy.into(), token: None, extent: GiveUpExtent::Whole });
+    assert!(ledger.get(session.as_bytes()).unwrap().is_some() && ledger.get(candidacy.as_bytes()).unwrap().is_none());
 }
 
 #[test]

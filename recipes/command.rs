@@ -249,6 +249,27 @@ impl Command {
         }
     }
 
+    /// The ranges that the command names, and that a member scans if it has no index of them.
+    #[must_use]
+    pub fn indexed_ranges(&self) -> Vec<KeyRange> {
+        let range = |prefix: &Bytes| KeyRange::prefix(prefix.clone());
+        match self {
+            Self::Claim(claim) => claim.places.iter().map(|place| range(place.line())).collect(),
+            Self::Take(take) => vec![range(&take.messages), range(&take.holds)],
+            Self::SetLimit(SetLimit { prefix, .. })
+            | Self::Campaign(Campaign { prefix, .. })
+            | Self::Proclaim(Proclaim { prefix, .. })
+            | Self::Enter(Enter { prefix, .. })
+            | Self::Leave(Leave { prefix, .. })
+            | Self::Arrive(Arrive { prefix, .. })
+            | Self::Nominate(Nominate { prefix, .. })
+            | Self::StepDown(StepDown { prefix, .. })
+            | Self::FillVacancy(FillVacancy { prefix }) => vec![range(prefix)],
+            Self::Idempotent(once) => once.command.as_deref().map(Self::indexed_ranges).unwrap_or_default(),
+            _ => Vec::new(),
+        }
+    }
+
     /// The keys that the end of a timer needs, besides the timer itself; `None` for other commands.
     #[must_use]
     pub fn keys_of_timer(&self) -> Option<Vec<KeyRange>> {

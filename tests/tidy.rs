@@ -49,6 +49,7 @@ const ARROWS: &[(&str, &[&str])] = &[
 const NAMED_ONLY_BY: &[(&str, &[&str])] = &[
     ("openraft", &["consensus"]),
     ("fjall", &["state"]),
+    ("lsm-tree", &["state"]),
     ("axum", &["api", "rest"]),
     ("opentelemetry", &["api"]),
     ("tonic", &["proto", "transport", "api", "etcd-client", "bench"]),

@@ -1,7 +1,8 @@
 //! Limit on the keys that this member keeps in memory for the streams and the waiting requests of one user. Without authentication, all clients
 //! are one user. The keys of a follower that requests share count for their namespace instead.
 //!
-//! The writers of a namespace decide the size of its keys. So each namespace has a limit of its own, and cannot end the user's streams in others.
+//! The writers of a namespace decide the size of its keys. So each namespace has a limit of its own, and one namespace alone cannot end the user's
+//! streams in others.
 
 use std::any::{Any, TypeId};
 use std::collections::BTreeMap;

@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 use consensus::{RaftMetrics, ReadIndexError, in_own_task};
 use model::{
-    ClusterId, Command, DeleteRequest, DeleteResponse, Identity, Limits, LogIndex, MemberId, Op, PutRequest,
+    ClusterId, Command, DeleteRequest, DeleteResponse, Identity, KeyRange, Limits, LogIndex, MemberId, Op, PutRequest,
     PutResponse, RangeRequest, RangeResponse, Revision, Right, Rights, Term, TxnRequest, TxnResponse,
 };
 use recipes::{Guard, InUse, Invalid, Recipe};
@@ -400,15 +400,15 @@ impl Handle {
         identity: Identity,
         command: Command,
     ) -> impl Future<Output = Result<(Revision, Outcome), Error>> {
-        self.propose_keys(identity, command, 0)
+        self.propose_keys(identity, command, None)
     }
 
-    /// Proposes a command that names this many single keys, beside its ranges and its lease.
+    /// Proposes a command. If it is a recipe, `recipe` is its decoded form.
     async fn propose_keys(
         &self,
         identity: Identity,
         command: Command,
-        keys: usize,
+        recipe: Option<&recipes::Command>,
     ) -> Result<(Revision, Outcome), Error> {
         let command = if self.guards.is_empty() {
             command
@@ -418,23 +418,32 @@ impl Handle {
         self.context().metrics.traffic.count_write();
         self.maintenance().admit_space(&command).await?;
         // A refusal must not show the size of forbidden data, by its error or by its duration. So the rights to ranges come first.
-        if request_size::has_ranges(&command) {
+        let mut ranges = request_size::wide_ranges(&command);
+        if !ranges.is_empty() {
             self.auth().permit_command(&identity, &command).await?;
         }
-        let Context { proposer, reader, .. } = self.context();
-        match request_size::admit(reader, &command, || self.is_root(&identity)) {
-            Ok(size)
-                if size.saturating_add_unsigned(keys as u64) < request_size::LONG
-                    && !request_size::scans_garbage(reader, &command)
-                    && !request_size::has_much_garbage(reader, &identity) => {}
-            // On the heap, so that the futures of all other writes stay small.
-            admitted => return Box::pin(self.propose_large(identity, command, admitted.err())).await,
+        let (Context { proposer, reader, .. }, is_root) = (self.context(), self.is_root(&identity));
+        let mut keys = recipe.map_or(0, recipes::Command::draft_writes);
+        let mut has_garbage = request_size::scans_garbage(reader, &ranges, is_root);
+        if !is_root {
+            keys += request_size::unmeasured_work(&command);
+            // The state machine scans no forbidden range.
+            let indexed = recipe.into_iter().flat_map(recipes::Command::indexed_ranges);
+            ranges.extend(indexed.filter(|range| self.auth().permit_read(&identity, range).is_ok()));
+            has_garbage |=
+                request_size::is_obstructed(reader, &ranges) || request_size::has_much_garbage(reader, &identity);
         }
-        let places = if self.is_root(&identity) {
+        let admitted = request_size::admit(reader, &command, || is_root);
+        let work = match admitted.map(|size| size.saturating_add_unsigned(keys as u64)) {
+            Ok(work) if work < request_size::LONG && !has_garbage => work,
+            // On the heap, so that the futures of all other writes stay small.
+            admitted => return Box::pin(self.propose_large(identity, command, ranges, admitted.err())).await,
+        };
+        let places = if is_root {
             None
         } else {
             let of_user = self.inner.user_writes.of(identity.tenant().as_bytes());
-            let places = request_size::places(&command);
+            let places = request_size::places(&command, work);
             match Arc::clone(&of_user).try_acquire_many_owned(places) {
                 Ok(places) => Some(places),
                 Err(_full) => Some(Box::pin(self.wait_for_places(of_user, places)).await?),
@@ -449,17 +458,19 @@ impl Handle {
         Ok(places.map_err(|_elapsed| Unavailable::TooManyRequests)?.expect("the semaphore is never closed"))
     }
 
-    /// Proposes a long command, or returns the `refusal` of its size. The rights come first, because the size can be that of another client's lease.
+    /// Proposes a long command that scans `ranges`, or returns the `refusal` of its size. The rights come first, because the size can be that of
+    /// another client's lease.
     async fn propose_large(
         &self,
         identity: Identity,
         command: Command,
+        ranges: Vec<KeyRange>,
         refusal: Option<Error>,
     ) -> Result<(Revision, Outcome), Error> {
         self.auth().permit_command(&identity, &command).await?;
         refusal.map_or(Ok(()), Err)?;
         let Context { proposer, reader, .. } = self.context();
-        let store = (!self.is_root(&identity)).then(|| reader.clone());
+        let store = (!self.is_root(&identity)).then(|| (reader.clone(), ranges));
         in_own_task(Box::pin(Arc::clone(proposer).propose_long(identity, command, store))).await
     }
 
@@ -498,7 +509,7 @@ impl Handle {
             Some(_) | None => command,
         };
         command.check()?;
-        match self.propose_keys(identity, Command::Recipe(command.encode()), command.draft_writes()).await? {
+        match self.propose_keys(identity, Command::Recipe(command.encode()), Some(&command)).await? {
             (_, Outcome::Recipe(recipes::Outcome::Invalid(invalid))) => Err(invalid.into()),
             (revision, Outcome::Recipe(recipes::Outcome::Idempotent(outcome))) => {
                 idempotency::answer(revision, *outcome)

@@ -9,13 +9,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use model::KeyRange;
 use state::Reader;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 
 use crate::error::Unavailable;
 use crate::keyed_semaphore::KeyedSemaphore;
-use crate::request_size::GARBAGE_MAX;
+use crate::request_size::{GARBAGE_MAX, is_obstructed};
 
 /// Maximum number of concurrent long reads. The program has 16 threads for blocking work.
 const READS_MAX: usize = 10;
@@ -68,8 +69,18 @@ impl LongRequests {
 
     /// Waits until a request of `user` may begin.
     pub(crate) async fn acquire(&self, user: &str) -> Result<LongRequestPermit, Unavailable> {
+        self.acquire_after(user, std::future::ready(())).await
+    }
+
+    /// As [`Self::acquire`]. It waits for `ready` after the earlier requests of `user`, and delays no other user meanwhile.
+    pub(crate) async fn acquire_after(
+        &self,
+        user: &str,
+        ready: impl Future<Output = ()>,
+    ) -> Result<LongRequestPermit, Unavailable> {
         let own = self.users.of(user.as_bytes());
         let own = own.acquire_owned().await.map_err(|_closed| Unavailable::Stopped)?;
+        ready.await;
         let of_all = Arc::clone(&self.all).acquire_owned().await.map_err(|_closed| Unavailable::Stopped)?;
         Ok(LongRequestPermit { _own: own, _of_all: of_all })
     }
@@ -79,6 +90,15 @@ impl LongRequests {
 /// for the scans of the garbage.
 pub(crate) async fn wait_for_store(reader: &Reader) {
     while reader.garbage() >= GARBAGE_MAX || reader.unflushed_bytes() > UNFLUSHED_BYTES_MAX {
+        tokio::time::sleep(CHECK_INTERVAL).await;
+    }
+}
+
+/// Asks for merges through `wanted` while garbage [obstructs](is_obstructed) a scan of `ranges`.
+pub(crate) async fn wait_for_merge(reader: &Reader, ranges: &[KeyRange], wanted: &Notify) {
+    while is_obstructed(reader, ranges) {
+        // A running merge must not start the next one.
+        wanted.notify_waiters();
         tokio::time::sleep(CHECK_INTERVAL).await;
     }
 }
@@ -126,7 +146,7 @@ pub(crate) async fn wait_for_flush(reader: Reader) {
 #[cfg(test)]
 mod tests {
     use futures::FutureExt;
-    use model::{DeleteRequest, Identity, KeyRange, Op, PutRequest, RangeRequest, TxnRequest};
+    use model::{DeleteRequest, Identity, Op, PutRequest, RangeRequest, TxnRequest};
     use tokio::sync::oneshot;
     use tokio::task::{spawn_blocking, yield_now};
     use tokio::time::timeout;

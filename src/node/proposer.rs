@@ -6,15 +6,15 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use consensus::{Committed, ProposeError, in_own_task};
-use model::{Command, Identity, LogIndex, Proposal, Rejection, Revision, Term};
+use model::{Command, Identity, KeyRange, LogIndex, Proposal, Rejection, Revision, Term};
 use state::{Outcome, Reader};
-use tokio::sync::OwnedSemaphorePermit;
+use tokio::sync::{Notify, OwnedSemaphorePermit};
 use tokio::time::{Instant, timeout};
 
 use crate::config::Config;
 use crate::error::{Error, Unavailable};
 use crate::ids::{IdSource, WallClock};
-use crate::long_requests::{LongRequests, wait_for_store};
+use crate::long_requests::{LongRequests, wait_for_merge, wait_for_store};
 use crate::metrics::Metrics;
 
 /// Proposes commands on behalf of this member and its clients.
@@ -24,6 +24,8 @@ pub(crate) struct Proposer {
     clock: WallClock,
     metrics: Arc<Metrics>,
     pub(crate) long_writes: LongRequests,
+    /// Notified while a long write waits for the removal of the garbage in its ranges.
+    pub(crate) merge_wanted: Notify,
     request_bytes_max: usize,
     request_timeout: Duration,
 }
@@ -37,7 +39,8 @@ impl Proposer {
         metrics: Arc<Metrics>,
     ) -> Self {
         let (request_bytes_max, request_timeout) = (config.request_bytes_max, config.request_timeout());
-        Self { consensus, ids, clock, metrics, long_writes: LongRequests::writes(), request_bytes_max, request_timeout }
+        let (long_writes, merge_wanted) = (LongRequests::writes(), Notify::new());
+        Self { consensus, ids, clock, metrics, long_writes, merge_wanted, request_bytes_max, request_timeout }
     }
 
     pub(crate) fn ids(&self) -> &IdSource {
@@ -127,8 +130,8 @@ impl Proposer {
         Ok((committed.reply.revision, committed.reply.result?))
     }
 
-    /// Proposes a long write when it is the turn of its user, and when `store`, if given, has caught up. It waits for a shared permit, so it
-    /// needs [its own task](consensus::in_own_task).
+    /// Proposes a long write when it is the turn of its user, and when `store`, if given, is ready for a scan of its ranges. It waits for a
+    /// shared permit, so it needs [its own task](consensus::in_own_task).
     ///
     /// # Errors
     ///
@@ -137,12 +140,17 @@ impl Proposer {
         self: Arc<Self>,
         identity: Identity,
         command: Command,
-        store: Option<Reader>,
+        store: Option<(Reader, Vec<KeyRange>)>,
     ) -> Result<(Revision, Outcome), Error> {
         let turn = async {
-            let turn = self.long_writes.acquire(identity.tenant()).await;
-            if let Some(store) = &store {
-                wait_for_store(store).await;
+            let merged = async {
+                if let Some((reader, ranges)) = &store {
+                    wait_for_merge(reader, ranges, &self.merge_wanted).await;
+                }
+            };
+            let turn = self.long_writes.acquire_after(identity.tenant(), merged).await;
+            if let Some((reader, _)) = &store {
+                wait_for_store(reader).await;
             }
             turn
         };

@@ -3,6 +3,7 @@
 //! The size of a write is what the state machine has to read for it. It executes one command after the other, so the writes of all clients wait
 //! meanwhile. The size of a read is the memory of its answer.
 
+use bytes::Bytes;
 use model::{
     Command, Identity, KeyRange, LeaseId, Limits, Op, PutRequest, RangeRequest, Rejection, Revision, Rights, SortOrder,
     TxnRequest,
@@ -28,8 +29,15 @@ pub(crate) const GARBAGE_MAX: i64 = if cfg!(test) { 5 } else { 200_000 };
 /// Small deletes can be faster than a merge, and recipes scan their garbage.
 const OWN_GARBAGE_MAX: i64 = GARBAGE_MAX + GARBAGE_MAX / 2;
 
-/// Weight of the garbage that a short write may pass meanwhile, in all its ranges together.
+/// Weight of the garbage that a short write may pass, in all its ranges together.
 const SCANNED_GARBAGE_MAX: i64 = 10_000;
+
+/// Limit for the garbage and twice the live data in the ranges of one write, for users other than root. Each of them is below its own limit,
+/// but together they could take a second.
+const SCANNED_MAX: i64 = 5 * OBSTRUCTING_GARBAGE;
+
+/// Weight of the garbage from which a write above [`SCANNED_MAX`] waits for a merge.
+const OBSTRUCTING_GARBAGE: i64 = GARBAGE_MAX / 4;
 
 /// Size in KiB of a range whose read is large. Such reads take turns.
 pub(crate) const LARGE_KIB: i64 = 32 * 1024;
@@ -37,31 +45,65 @@ pub(crate) const LARGE_KIB: i64 = 32 * 1024;
 /// Maximum memory of the answer to a range in bytes, for users other than root. Root may read as much as with etcd.
 pub(crate) const ANSWER_BYTES_MAX: usize = 256 * 1024 * 1024;
 
-/// Maximum [steps] of a transaction of a user other than root, as a multiple of `--max-txn-ops`.
+/// Maximum [steps](SEARCHES) of a transaction of a user other than root, as a multiple of `--max-txn-ops`.
 const STEPS_PER_OPERATION: usize = 10;
 
-/// Steps of a range with several keys. It searches each table of the store.
-const RANGE_STEPS: usize = 8;
+/// The steps of some operations. Each other operation is one step.
+#[derive(Clone, Copy)]
+struct Steps {
+    /// A range with several keys.
+    wide_range: usize,
+    /// A put that keeps the value of its key.
+    kept_value: usize,
+}
+
+/// The searches of the store. A range searches each table.
+const SEARCHES: Steps = Steps { wide_range: 8, kept_value: 1 };
+
+/// The work that the size of a write leaves out, in keys. A range can have a thousand further keys at its edges. A kept value can have more than a
+/// megabyte, and the store writes it again.
+const UNMEASURED: Steps = Steps { wide_range: 250, kept_value: 1_000 };
 
 /// Refuses a transaction whose nested operations are too many.
 pub(crate) fn admit_steps(txn: &TxnRequest, limits: Limits, is_root: impl Fn() -> bool) -> Result<(), Rejection> {
     let steps_max = limits.txn_ops_max.saturating_mul(STEPS_PER_OPERATION);
     // The checks before the execution read both branches.
-    let is_too_long = steps(txn, usize::max) > steps_max || steps(txn, usize::saturating_add) / 2 > steps_max;
+    let is_too_long =
+        SEARCHES.of_txn(txn, usize::max) > steps_max || SEARCHES.of_txn(txn, usize::saturating_add) / 2 > steps_max;
     if is_too_long && !is_root() { Err(Rejection::TooManyOps) } else { Ok(()) }
 }
 
-/// The searches of the store for the conditions and the branches of a transaction. `of_branches` combines those of two branches.
-fn steps(txn: &TxnRequest, of_branches: fn(usize, usize) -> usize) -> usize {
-    let of_range = |range: &KeyRange| if range.is_wide() { RANGE_STEPS } else { 1 };
-    let of_operation = |op: &Op| match op {
-        Op::Range(range) => of_range(&range.range),
-        Op::Delete(delete) => of_range(&delete.range),
-        Op::Put(_) => 1,
-        Op::Txn(txn) => steps(txn, of_branches),
-    };
-    let [success, failure] = [&txn.success, &txn.failure].map(|ops| ops.iter().map(of_operation).sum::<usize>());
-    txn.compares.iter().map(|compare| of_range(&compare.range)).sum::<usize>() + of_branches(success, failure)
+/// The [work](UNMEASURED) of a write of a user other than root, in addition to its size.
+pub(crate) fn unmeasured_work(command: &Command) -> usize {
+    match command {
+        Command::Put(put) => UNMEASURED.of_put(put),
+        Command::Delete(delete) => UNMEASURED.of_range(&delete.range),
+        Command::Txn(txn) => UNMEASURED.of_txn(txn, usize::max),
+        Command::Guarded { command, .. } => unmeasured_work(command),
+        _ => 0,
+    }
+}
+
+impl Steps {
+    fn of_range(self, range: &KeyRange) -> usize {
+        if range.is_wide() { self.wide_range } else { 1 }
+    }
+
+    const fn of_put(self, put: &PutRequest) -> usize {
+        if put.ignore_value { self.kept_value } else { 1 }
+    }
+
+    /// The steps of the conditions and the branches of a transaction. `of_branches` combines those of two branches.
+    fn of_txn(self, txn: &TxnRequest, of_branches: fn(usize, usize) -> usize) -> usize {
+        let of_operation = |op: &Op| match op {
+            Op::Range(range) => self.of_range(&range.range),
+            Op::Delete(delete) => self.of_range(&delete.range),
+            Op::Put(put) => self.of_put(put),
+            Op::Txn(txn) => self.of_txn(txn, of_branches),
+        };
+        let [success, failure] = [&txn.success, &txn.failure].map(|ops| ops.iter().map(of_operation).sum::<usize>());
+        txn.compares.iter().map(|compare| self.of_range(&compare.range)).sum::<usize>() + of_branches(success, failure)
+    }
 }
 
 /// Refuses a write that would stop the others for too long. Returns the size of its ranges, or of the lease that it ends.
@@ -80,9 +122,34 @@ pub(crate) fn admit(reader: &Reader, command: &Command, is_root: impl Fn() -> bo
     }
 }
 
-/// Whether a write has a range with several keys.
-pub(crate) fn has_ranges(command: &Command) -> bool {
-    sum_of_ranges(command, &|range| i64::from(range.is_wide())) > 0
+/// The ranges of a write that have several keys.
+pub(crate) fn wide_ranges(command: &Command) -> Vec<KeyRange> {
+    let mut ranges = Vec::new();
+    match command {
+        Command::Delete(delete) => add_if_wide(&mut ranges, &delete.range),
+        Command::Txn(txn) => add_wide_ranges(&mut ranges, txn),
+        Command::Guarded { command, .. } => return wide_ranges(command),
+        _ => {}
+    }
+    ranges
+}
+
+fn add_wide_ranges(ranges: &mut Vec<KeyRange>, txn: &TxnRequest) {
+    txn.compares.iter().for_each(|compare| add_if_wide(ranges, &compare.range));
+    for op in txn.success.iter().chain(&txn.failure) {
+        match op {
+            Op::Range(range) => add_if_wide(ranges, &range.range),
+            Op::Delete(delete) => add_if_wide(ranges, &delete.range),
+            Op::Txn(txn) => add_wide_ranges(ranges, txn),
+            Op::Put(_) => {}
+        }
+    }
+}
+
+fn add_if_wide(ranges: &mut Vec<KeyRange>, range: &KeyRange) {
+    if range.is_wide() {
+        ranges.push(range.clone());
+    }
 }
 
 /// Number of places that the writes of one tenant other than root can have at a member. All clients share the limit of writes under
@@ -92,14 +159,18 @@ pub(crate) const USER_PLACES: u32 = 1000;
 /// Size in bytes of a write that takes one more place.
 const PLACE_BYTES: u64 = 12 * 1024;
 
-/// The number of its user's [places](USER_PLACES) that a write takes.
-pub(crate) fn places(command: &Command) -> u32 {
+/// Work of a write in keys that takes one more place. The limits of garbage do not see the deletes under way, so these have to be few.
+const PLACE_KEYS: u64 = 16;
+
+/// The number of its user's [places](USER_PLACES) that a write with this `work` takes.
+pub(crate) fn places(command: &Command, work: i64) -> u32 {
     let bytes = match command {
-        Command::Guarded { command, .. } => return places(command),
+        Command::Guarded { command, .. } => return places(command, work),
         Command::Recipe(encoded) => encoded.len() as u64,
         other => other.cost(),
     };
-    u32::try_from(1 + bytes / PLACE_BYTES).map_or(USER_PLACES, |places| places.min(USER_PLACES))
+    let places = 1 + bytes / PLACE_BYTES + work.unsigned_abs() / PLACE_KEYS;
+    u32::try_from(places).map_or(USER_PLACES, |places| places.min(USER_PLACES))
 }
 
 /// Size of the end of a lease. The end of a small lease is larger if it chooses among many candidates or claims.
@@ -108,12 +179,25 @@ pub(crate) fn size_of_end(reader: &Reader, id: LeaseId) -> i64 {
     if size < LONG { size.max(LONG * reader.lines_per_mille_of_end(id) / 1000) } else { size }
 }
 
-/// Whether a write scans garbage that the store is about to remove. It is long then, regardless of its size.
-pub(crate) fn scans_garbage(reader: &Reader, command: &Command) -> bool {
-    let garbage = |range: &KeyRange| {
-        if range.is_wide() && reader.garbage() >= GARBAGE_MAX { reader.garbage_within(range) } else { 0 }
-    };
-    sum_of_ranges(command, &garbage) >= SCANNED_GARBAGE_MAX
+/// Whether a write scans much garbage in its `ranges`. It is long then, regardless of its size. For root, only garbage counts that the store is
+/// about to remove.
+pub(crate) fn scans_garbage(reader: &Reader, ranges: &[KeyRange], is_root: bool) -> bool {
+    let counts = || !is_root || reader.garbage() >= GARBAGE_MAX;
+    !ranges.is_empty() && counts() && garbage_in(reader, ranges) >= SCANNED_GARBAGE_MAX
+}
+
+/// Whether a write of a user other than root has to wait until the garbage in its `ranges` is removed: see [`SCANNED_MAX`].
+pub(crate) fn is_obstructed(reader: &Reader, ranges: &[KeyRange]) -> bool {
+    let garbage = garbage_in(reader, ranges);
+    let live = || ranges.iter().map(|range| reader.size_within(range).weight()).sum::<i64>();
+    garbage >= OBSTRUCTING_GARBAGE && garbage + 2 * live() >= SCANNED_MAX
+}
+
+/// The garbage of several ranges. Many ranges with little garbage take as long as one range with much garbage.
+fn garbage_in(reader: &Reader, ranges: &[KeyRange]) -> i64 {
+    let sum: i64 = ranges.iter().map(|range| reader.garbage_within(range)).sum();
+    // Ranges can overlap.
+    if ranges.len() > 1 && sum > 0 { sum.min(reader.garbage_within(&KeyRange::prefix(Bytes::new()))) } else { sum }
 }
 
 /// Whether the keys that a user other than root may change have too much garbage.
@@ -122,16 +206,6 @@ pub(crate) fn has_much_garbage(reader: &Reader, identity: &Identity) -> bool {
         !rights.is_all() && rights.measure_changeable(|range| reader.garbage_within(range)) >= OWN_GARBAGE_MAX
     };
     reader.garbage() >= GARBAGE_MAX && reader.auth().present_rights(identity).is_ok_and(has_much)
-}
-
-/// Adds up a measure of all ranges of a command. Many ranges with little garbage take as long as one range with much garbage.
-fn sum_of_ranges(command: &Command, measure: &impl Fn(&KeyRange) -> i64) -> i64 {
-    match command {
-        Command::Delete(delete) => measure(&delete.range),
-        Command::Txn(txn) => txn.ranges().map(measure).sum(),
-        Command::Guarded { command, .. } => sum_of_ranges(command, measure),
-        _ => 0,
-    }
 }
 
 /// Approximate size of the answer to a range.
@@ -221,7 +295,6 @@ fn on_lease(reader: &Reader, put: &PutRequest) -> DataSize {
 
 #[cfg(test)]
 mod tests {
-    use bytes::Bytes;
     use model::DeleteRequest;
 
     use super::*;
@@ -296,11 +369,49 @@ mod tests {
         node.stop().await.unwrap();
     }
 
+    #[tokio::test]
+    async fn a_write_over_much_garbage_waits_until_the_member_has_removed_it() {
+        let directory = tempfile::tempdir().unwrap();
+        let node = testing::start(directory.path().join("a")).await;
+        let (handle, root) = (node.handle(), Identity::default);
+        for part in 0..100 {
+            let success =
+                (0..100).map(|key| Op::Put(put(format!("/eve/{}/{part}.{key}", part % 2), b"", LeaseId::NONE)));
+            handle.txn(root(), TxnRequest { success: success.collect(), ..TxnRequest::default() }).await.unwrap();
+        }
+        handle.context().consensus.flush().await.unwrap();
+        let [all, even, odd] = ["/eve/", "/eve/0/", "/eve/1/"].map(|prefix| KeyRange::prefix(prefix.into()));
+        let delete = |range: &KeyRange| DeleteRequest { range: range.clone(), prev_kv: false };
+        handle.delete(root(), delete(&all)).await.unwrap();
+        let garbage = |ranges: &[&KeyRange]| {
+            garbage_in(&handle.context().reader, &ranges.iter().copied().cloned().collect::<Vec<_>>())
+        };
+        assert_eq!([garbage(&[&even]), garbage(&[&even, &odd]), garbage(&[&all, &all])], [5000, 10_000, 10_000]);
+        let eve = testing::enable_auth(&handle).await;
+        handle.delete(eve, delete(&even)).await.unwrap();
+        assert_eq!(garbage(&[&even]), 0);
+        drop(handle);
+        node.stop().await.unwrap();
+    }
+
     #[test]
-    fn the_garbage_of_all_ranges_counts_together() {
-        let ranges = vec![Op::Range(RangeRequest::new(KeyRange::prefix("k".into()))); 128];
-        let txn = Command::Txn(TxnRequest { success: ranges, ..TxnRequest::default() });
-        assert_eq!(sum_of_ranges(&txn, &|_| 100), 12_800);
+    fn small_requests_with_much_work_take_many_places() {
+        let delete = |range| Op::Delete(DeleteRequest { range, prev_kv: false });
+        let kept = PutRequest { ignore_value: true, ..put("k".to_owned(), b"", LeaseId::NONE) };
+        let work = |success| unmeasured_work(&Command::Txn(TxnRequest { success, ..TxnRequest::default() }));
+        assert_eq!(work(vec![delete(KeyRange::Single("k".into())); 128]), 128);
+        assert_eq!(work(vec![delete(KeyRange::prefix("k".into())); 4]), 1000);
+        assert_eq!([work(vec![Op::Put(kept.clone())]), unmeasured_work(&Command::Put(kept))], [1000, 1000]);
+        let revoke = Command::LeaseRevoke { id: LeaseId::NONE };
+        assert_eq!([places(&revoke, 1), places(&revoke, 999)], [1, 63]);
+    }
+
+    #[test]
+    fn a_nested_transaction_scans_only_its_own_ranges() {
+        let txn = |success| TxnRequest { success, ..TxnRequest::default() };
+        let (wide, single) = (KeyRange::prefix("k".into()), KeyRange::Single("a".into()));
+        let inner = txn([wide.clone(), single].map(|range| Op::Range(RangeRequest::new(range))).into());
+        assert_eq!(wide_ranges(&Command::Txn(txn(vec![Op::Txn(inner)]))), [wide]);
     }
 
     #[test]

@@ -17,6 +17,9 @@ use crate::{Fault, stored};
 /// revision stay in one chunk.
 const CHUNK_EVENTS: usize = 50_000;
 
+/// Number of bytes of a key and its value that count as another event. The cleanup reads each value, and flushes wait for it.
+const BYTES_OF_AN_EVENT: usize = 1024;
+
 /// A cleanup, to be run on a blocking thread. It can be run repeatedly. It does not keep a replaced store alive.
 #[derive(Clone)]
 pub struct CleanupJob {
@@ -58,12 +61,14 @@ impl CleanupJob {
         let mut next = Cursor { next: Position { revision: end, sub: 0 }, floor };
         let mut versions: Vec<Bytes> = Vec::new();
         let view = shared.storage.view();
-        for (count, event) in stored::events(&*view, cursor.next, end).enumerate() {
+        let mut events = 0;
+        for event in stored::events(&*view, cursor.next, end) {
             let (position, event) = event?;
-            if count >= self.chunk_events && position.revision < end {
+            if events >= self.chunk_events && position.revision < end {
                 next.next = position;
                 break;
             }
+            events += 1 + (event.kv.key.len() + event.kv.value.len()) / BYTES_OF_AN_EVENT;
             if !event.is_create() {
                 versions.push(format::history_key(&event.kv.key, position.revision));
             }

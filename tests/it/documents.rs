@@ -342,7 +342,7 @@ const BOUNDS: &[(&str, &str, &[&str])] = &[
     (
         "writes under way of one user, if it is not root | 1,000",
         "src/node/request_size.rs",
-        &["USER_PLACES: u32 = 1000;", "PLACE_BYTES: u64 = 12 * 1024;"],
+        &["USER_PLACES: u32 = 1000;", "PLACE_BYTES: u64 = 12 * 1024;", "PLACE_KEYS: u64 = 16;"],
     ),
     (
         "memory for the anonymous requests of all addresses, with authentication | 1 GiB",
@@ -355,7 +355,12 @@ const BOUNDS: &[(&str, &str, &[&str])] = &[
     (
         "deleted data that the store has not removed yet | 200,000 keys",
         "src/node/request_size.rs",
-        &["GARBAGE_MAX: i64 = if cfg!(test) { 5 } else { 200_000 };"],
+        &["GARBAGE_MAX: i64 = if cfg!(test) { 5 } else { 200_000 };", "Steps { wide_range: 250, kept_value: 1_000 };"],
+    ),
+    (
+        "deleted data in the ranges or queues of one write, if its user is not root | 50,000 keys",
+        "src/node/request_size.rs",
+        &["OBSTRUCTING_GARBAGE: i64 = GARBAGE_MAX / 4;", "SCANNED_MAX: i64 = 5 * OBSTRUCTING_GARBAGE;"],
     ),
     (
         "deleted data that the store has not removed yet, in the ranges that one user other than root may change | 300,000 keys",

@@ -1,4 +1,4 @@
-//! Memory of an idle member, and of a member that checks a schema.
+//! Memory of an idle member, and of a member that checks a schema or parses nested JSON.
 
 use std::time::Duration;
 
@@ -55,4 +55,21 @@ async fn a_schema_that_needs_endless_memory_does_not_end_the_member() {
     let refused = publish(json!({"properties": {"size": {"const": 0}}})).await;
     assert_eq!(refused.body["errors"][0]["pointer"], "/size", "{}", refused.body);
     assert_eq!(publish(json!({"required": ["size"]})).await.status, 201);
+}
+
+/// With its feature `raw_value`, `serde_json` parses the string below this key with a new limit of depth. Any dependency can turn the feature on,
+/// so this test uses the whole program.
+#[tokio::test]
+async fn json_inside_of_strings_does_not_overflow_the_stack() {
+    let wrap = |inner: String, _| {
+        let escaped = inner.replace('\\', r"\u005c").replace('"', r"\u0022");
+        format!(r#"{}{{"$serde_json::private::RawValue":"{escaped}"}}{}"#, "[".repeat(120), "]".repeat(120))
+    };
+    let context = format!(r#"{{"context":{{"a":{}}}}}"#, (0..66).fold("0".to_owned(), wrap));
+    let (_folder, data) = fresh();
+    let server = Server::start(&data, &[]);
+    let answer = request(&server.url, "POST", "/v1/configs/a/b/ofrep/v1/evaluate/flags", "", &context).await.unwrap();
+    assert_eq!(answer.status, 404, "{}", answer.body);
+    let plain: serde_json::Value = serde_json::from_str(r#"{"$serde_json::private::RawValue":"1"}"#).unwrap();
+    assert!(plain.is_object());
 }

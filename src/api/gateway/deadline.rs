@@ -12,6 +12,9 @@ use tonic::Status;
 
 const HEADER: &str = "grpc-timeout";
 
+/// Longest timeout: a year. A longer one counts as none, because timers overflow near the end of the clock.
+const TIMEOUT_MAX: Duration = Duration::from_secs(365 * 24 * 3600);
+
 /// The deadline of a request; `None` without one.
 ///
 /// # Errors
@@ -23,8 +26,7 @@ pub(crate) fn of(headers: &HeaderMap) -> Result<Option<Instant>, Status> {
     let duration = duration.ok_or_else(|| {
         Status::invalid_argument("invalid grpc-timeout: expected a number followed by H, M, S, m, u or n")
     })?;
-    // A deadline beyond the range of the clock is no deadline.
-    Ok(Instant::now().checked_add(duration))
+    Ok((duration <= TIMEOUT_MAX).then(|| Instant::now() + duration))
 }
 
 fn parse(text: &str) -> Option<Duration> {
@@ -97,7 +99,9 @@ mod tests {
             assert_eq!(parse(text), expected, "{text}");
         }
         let mut headers = HeaderMap::new();
-        headers.insert(HEADER, "18446744073709551615H".parse().expect("a value"));
-        assert_eq!(of(&headers).expect("a timeout"), None);
+        for endless in ["18446744073709551615H", "9223372036000000000S"] {
+            headers.insert(HEADER, endless.parse().expect("a value"));
+            assert_eq!(of(&headers).expect("a timeout"), None);
+        }
     }
 }

@@ -6,6 +6,7 @@ use proto::etcdserverpb as pb;
 use tonic::metadata::MetadataMap;
 use tonic::{Extensions, Request, Status, Streaming};
 
+use crate::auth::Credentials;
 use crate::error::status;
 use crate::grpc::conversation::{Conversation, StreamCall, answers};
 use crate::grpc::leader::StreamEnd;
@@ -92,6 +93,7 @@ impl pb::lease_server::Lease for Lease {
         let (call, end) = self.context.begin_stream(Method::LeaseKeepAlive, request.metadata()).await?;
         let large = self.context.large_messages(&request);
         let (metadata, extensions, requests) = request.into_parts();
+        self.context.recognize(&Credentials::of_call(&metadata, &extensions)).await;
         let keep_alives = KeepAlives { context: self.context.clone(), metadata, extensions, requests, end };
         Ok(answers(keep_alives, call, large))
     }

@@ -165,6 +165,14 @@ impl ServiceContext {
         Ok(caller)
     }
 
+    /// Assigns the connection of a new stream to its user, so that it is not closed as anonymous before the first message. Each message checks the
+    /// credentials again, and reports a refusal.
+    pub(crate) async fn recognize(&self, credentials: &Credentials) {
+        if self.handle().auth().is_enabled() {
+            let _refusal = Box::pin(self.identify(credentials)).await;
+        }
+    }
+
     /// The identity for these credentials, and its expiry if it has one.
     ///
     /// # Errors

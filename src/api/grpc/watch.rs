@@ -66,6 +66,7 @@ impl pb::watch_server::Watch for Watch {
     async fn watch(&self, request: Request<Streaming<pb::WatchRequest>>) -> Answer<Self::WatchStream> {
         let (call, end) = self.context.begin_stream(Method::Watch, request.metadata()).await?;
         let credentials = Credentials::of_call(request.metadata(), request.extensions());
+        self.context.recognize(&credentials).await;
         let large = self.context.large_messages(&request);
         let account = request.extensions().get::<Account>().cloned().unwrap_or_default();
         let watchers = self.context.handle().watch(MESSAGES_MAX);

@@ -22,11 +22,8 @@ impl Maintenance<'_> {
     }
 }
 
-/// Removes the garbage from the store if there is much.
+/// Removes the garbage from the store.
 async fn remove_garbage(context: &Context) {
-    if context.reader.garbage() < GARBAGE_MAX {
-        return;
-    }
     let (reader, started) = (context.reader.clone(), Instant::now());
     match context.execution.blocking(move || reader.remove_garbage()).await {
         Ok(Err(fault)) => tracing::error!(%fault, "could not remove deleted keys"),
@@ -42,8 +39,17 @@ pub(crate) async fn run(context: Context, wanted: Arc<Notify>) {
     loop {
         tokio::select! {
             () = wanted.notified() => {}
+            () = context.proposer.merge_wanted.notified() => {
+                // A part of the garbage can still be in memory.
+                if context.consensus.flush().await.is_ok() {
+                    remove_garbage(&context).await;
+                }
+                continue;
+            }
             _ = checks.tick() => {
-                remove_garbage(&context).await;
+                if context.reader.garbage() >= GARBAGE_MAX {
+                    remove_garbage(&context).await;
+                }
                 checks.reset();
                 continue;
             }

@@ -26,6 +26,7 @@ use crate::middleware::envelope::REVISION;
 use crate::problem::{Kind, Problem};
 use crate::request::caller::Caller;
 use crate::request::query::Query;
+use crate::request::reply::json_response;
 use crate::request::wait;
 use crate::state::Rest;
 
@@ -220,8 +221,8 @@ pub(crate) async fn show(
         let answer = || {
             let document = ConfigDocument::of(&rest, &selection, view, &effective, revision)?;
             Ok::<_, Problem>(match view.0 {
-                View::Values => axum::Json(document.plain.values).into_response(),
-                View::Document | View::Full => axum::Json(document).into_response(),
+                View::Values => json_response(&document.plain.values),
+                View::Document | View::Full => json_response(&document),
             })
         };
         rest.rendering.run(&selection.set().namespace, effective.size(), answer).await?

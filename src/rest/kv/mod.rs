@@ -23,6 +23,7 @@ use crate::request::caller::Caller;
 use crate::request::conditions::{Tags, accepts, etag};
 use crate::request::path::KeyPath;
 use crate::request::query::Query;
+use crate::request::reply::json_response;
 use crate::request::value::{KeyDocument, RequestedEncoding};
 use crate::request::wait;
 use crate::sessions::record::expires_in;
@@ -132,7 +133,7 @@ pub(crate) async fn show(
     } else if accepts(&headers, "application/json") {
         let is_present = kv.lease.is_some() && !consistency.serializable && consistency.revision == Revision::ZERO;
         let expires_in = if is_present { expires_in(&rest, &kv).await } else { None };
-        let answer = || axum::Json(KeyDocument { expires_in, ..wanted.document(&kv) }).into_response();
+        let answer = || json_response(&KeyDocument { expires_in, ..wanted.document(&kv) });
         rest.rendering.run_for(&caller, kv.value.len(), answer).await
     } else {
         raw(&kv)

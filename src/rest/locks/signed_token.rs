@@ -2,7 +2,6 @@
 //! never calls this server.
 
 use api::{FENCING_ALGORITHM, PublicKey};
-use axum::Json;
 use axum::extract::State;
 use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use axum::response::IntoResponse;
@@ -14,6 +13,7 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::problem::documents::Mode;
+use crate::request::reply::json_response;
 use crate::request::resource::Resource;
 use crate::state::Rest;
 
@@ -133,5 +133,5 @@ pub(crate) async fn keys(State(rest): State<Rest>) -> impl IntoResponse {
     let published = rest.fencing_keys.iter().flat_map(|keys| keys.published());
     let keys = published.map(Jwk::from).collect();
     let headers = [(CONTENT_TYPE, "application/jwk-set+json"), (CACHE_CONTROL, "public, max-age=300")];
-    (headers, Json(KeySet { keys }))
+    (headers, json_response(&KeySet { keys }))
 }

@@ -1,13 +1,18 @@
 //! Answers with a document and its store revision.
 
-use axum::Json;
-use axum::http::header::{CACHE_CONTROL, ETAG, VARY};
+use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE, ETAG, VARY};
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use model::Revision;
 use serde::Serialize;
 
 use crate::middleware::envelope::REVISION;
+
+/// Answers 200 with a JSON document.
+pub(crate) fn json_response(document: &impl Serialize) -> Response {
+    let body = serde_json::to_vec(document).expect("the keys of all documents are strings");
+    ([(CONTENT_TYPE, HeaderValue::from_static("application/json"))], body).into_response()
+}
 
 /// Answers with a document as of `revision`. The values of `headers` are numbers and escaped paths, so they are always valid.
 pub(crate) fn reply<const N: usize>(
@@ -23,7 +28,7 @@ pub(crate) fn reply<const N: usize>(
     map.insert(REVISION, revision.get().into());
     map.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
     map.insert(VARY, HeaderValue::from_static("accept"));
-    (status, map, Json(document)).into_response()
+    (status, map, json_response(document)).into_response()
 }
 
 /// An answer without a document, at `revision`.

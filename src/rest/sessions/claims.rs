@@ -81,7 +81,5 @@ pub(crate) async fn claimed_resources(at: ReadAt<'_>, namespace: &Namespace, ses
 /// The record in a claim's key.
 async fn record_of(at: ReadAt<'_>, key: Bytes) -> ClaimRecord {
     let Some(kv) = at.key(key).await.ok().flatten() else { return ClaimRecord::default() };
-    let record = ClaimRecord::of(&kv);
-    // Other clients can rewrite the session's further keys below `_meta/`.
-    if recipes::lists_keys(&kv.key) { record } else { ClaimRecord { keys: Vec::new(), shared: None, ..record } }
+    ClaimRecord::of(&kv)
 }

@@ -34,7 +34,7 @@ const LEASE_TTL_MAX: i64 = 9_000_000_000;
 
 /// Maximum [length](model::stored_key_bytes) in bytes of a key that a user other than root creates. The longest name of a recipe fits.
 ///
-/// Three such keys fit into a partition of a table's index. With longer keys, the top level of that index gets as large as the data. All reads
+/// Three such keys fit into a partition of a table's index. With longer keys, the top level of that index gets as large as the data. Flushes
 /// wait while fjall loads it after a merge.
 const USER_KEY_BYTES_MAX: usize = 1900;
 

@@ -2,15 +2,15 @@
 //!
 //! An ingestion writes complete sorted tables, syncs them and their directory, and then replaces the keyspace's
 //! manifest by write, sync and rename: one atomic, durable change (`lsm-tree`: `tree/ingest.rs`, `table/writer`,
-//! `version/persist.rs`). fjall's journal and memtable are never used, so no change can be found in part. Reads use
-//! snapshots, because only those are never torn by a concurrent writer; one snapshot covers all keyspaces.
+//! `version/persist.rs`). fjall's journal and memtable are never used, so no change can be found in part. A view has
+//! the [tables](Tables) of all keyspaces between two ingestions.
 //!
 //! A single keyspace would make a whole group atomic. But its tables would mix all kinds of data, so each merge would
 //! rewrite everything: for a million random puts over 100,000 keys that took 5.7 µs of CPU a put, against 1.8 µs with
 //! separate keyspaces; ranges took 1.4 times as long, and events could not be dropped by whole tables. The order of the
 //! partitions (`storage/mod.rs`) replaces that atomicity.
 //!
-//! A snapshot keeps its tables alive. So all readers share the newest one, which is replaced after each ingestion and
+//! A view keeps its tables alive. So all readers share the newest one, which is replaced after each ingestion and
 //! each merge of tables.
 
 use std::ops::Bound;
@@ -25,14 +25,13 @@ use fjall::config::{
     BlockSizePolicy, CompressionPolicy, FilterPolicy, HashRatioPolicy, PartitioningPolicy, PinningPolicy,
     RestartIntervalPolicy,
 };
-use fjall::{
-    AbstractTree, CompressionType, Database, Keyspace, KeyspaceCreateOptions, PersistMode, Readable, Snapshot,
-};
-use parking_lot::Mutex;
+use fjall::{AbstractTree, CompressionType, Database, Keyspace, KeyspaceCreateOptions, PersistMode, SeqNo};
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::Fault;
 use crate::storage::fjall_place::Directory;
 use crate::storage::table_compaction::{MERGE_ROOM_BYTES, TableCompactions, deleted_tables};
+use crate::storage::tables::Tables;
 use crate::storage::write_back::WriteBack;
 use crate::storage::{
     Edit, Entries, PARTITION_STARTS, STORED_KEY_BYTES_MAX, Storage, View, is_empty, large_values, partition_of,
@@ -71,6 +70,8 @@ pub(crate) struct FjallStorage {
     /// Ranges to discard after a merge, by partition.
     put_off: Mutex<[Option<(Bytes, Bytes)>; PARTITION_STARTS.len()]>,
     newest: ArcSwap<FjallView>,
+    /// Held while an ingestion finishes, and while `newest` is replaced.
+    renewal: Mutex<()>,
     /// Dropped last, after all fields that use it.
     directory: Arc<Directory>,
 }
@@ -118,7 +119,15 @@ impl FjallStorage {
         }
         let view = FjallView::new(&database, &partitions, &directory);
         let newest = ArcSwap::from_pointee(view);
-        Ok(Self { database, partitions, compactions, put_off: Mutex::default(), newest, directory })
+        Ok(Self {
+            database,
+            partitions,
+            compactions,
+            put_off: Mutex::default(),
+            newest,
+            renewal: Mutex::default(),
+            directory,
+        })
     }
 }
 
@@ -136,7 +145,7 @@ fn open_partitions(database: &Database) -> Result<Partitions, Fault> {
 
 /// Options for the tables that are merged. They keep the indexes small compared with the data, also with long keys.
 ///
-/// All reads wait while fjall finishes a merge (`lsm-tree`: `compaction/worker.rs`). It then writes the index of the last table, and loads the top
+/// Flushes and new views wait while fjall finishes a merge (`lsm-tree`: `compaction/worker.rs`). It then writes the index of the last table, and loads the top
 /// level of each new index. fjall limits a table only by the size of its written data. Compression would fit more keys into a table, and enlarge
 /// its index. So these tables use no compression, and below level 0 only pairs of keys share a prefix.
 fn merged_options() -> KeyspaceCreateOptions {
@@ -206,13 +215,13 @@ fn open_database(path: &Path) -> Result<(Database, PartitionCompactions), Fault>
 
 impl Storage for FjallStorage {
     fn view(&self) -> Arc<dyn View> {
-        let newest = self.newest.load();
-        if newest.snapshot.seqno() == self.database.visible_seqno() {
-            return Arc::clone(&newest) as Arc<dyn View>;
+        // The holder of the lock renews the view itself.
+        if self.newest.load().seqno != self.database.visible_seqno()
+            && let Some(renewal) = self.renewal.try_lock()
+        {
+            self.renew_view(renewal);
         }
-        let view = Arc::new(FjallView::new(&self.database, &self.partitions, &self.directory));
-        self.newest.store(Arc::clone(&view));
-        view
+        self.newest.load_full()
     }
 
     fn ingest(&self, group: &mut dyn Iterator<Item = Edit>) -> Result<(), Fault> {
@@ -276,9 +285,15 @@ impl Storage for FjallStorage {
 }
 
 impl FjallStorage {
-    /// Lets the next merge remove everything that no snapshot needs. fjall looks for the oldest snapshot only when this many were closed.
-    fn release_deleted(&self) {
-        drop(self.view());
+    /// Replaces the newest view. The old one is dropped without the lock, because that can delete files.
+    fn renew_view(&self, renewal: MutexGuard<'_, ()>) {
+        let old = self.newest.swap(Arc::new(FjallView::new(&self.database, &self.partitions, &self.directory)));
+        drop((renewal, old));
+    }
+
+    /// Lets the next merge delete the tables that earlier merges have replaced. fjall allows that after each ingestion, and after this many
+    /// snapshots were closed.
+    fn release_merged(&self) {
         for _ in 0..10_000 {
             drop(self.database.snapshot());
         }
@@ -286,10 +301,11 @@ impl FjallStorage {
 
     /// Merges all tables of a partition, if there is room.
     fn merge(&self, number: usize) -> Result<(), Fault> {
-        self.release_deleted();
+        self.release_merged();
         let (partition, compactions) = (&self.partitions[number], &self.compactions[number]);
         if self.has_room(partition.disk_space() + MERGE_ROOM_BYTES) {
             compactions.run(|| partition.major_compact()).map_err(|error| self.directory.failed(error))?;
+            self.renew_view(self.renewal.lock());
         }
         let put_off = self.put_off.lock()[number].take();
         match put_off {
@@ -300,8 +316,8 @@ impl FjallStorage {
 
     fn write(&self, group: &mut dyn Iterator<Item = Edit>) -> Result<(), fjall::Error> {
         let mut ingestions = PARTITION_STARTS.map(|_| None);
-        let before = self.database.snapshot();
-        let is_stored = |key: &[u8]| before.contains_key(&self.partitions[0], key);
+        let before = self.newest.load_full();
+        let is_stored = |key: &[u8]| Ok::<_, fjall::Error>(before.tables[0].get(key)?.is_some());
         large_values::separate(group, is_stored, |(key, value)| {
             assert!(key.len() <= STORED_KEY_BYTES_MAX, "a key of {} bytes", key.len());
             let partition = partition_of(&key);
@@ -320,8 +336,10 @@ impl FjallStorage {
             Ok(write_back.wrote(bytes)?)
         })?;
         drop(before);
-        let mut begun = ingestions.into_iter().rev().flatten();
-        begun.try_for_each(|(ingestion, _)| ingestion.finish())
+        let renewal = self.renewal.lock();
+        let finished = ingestions.into_iter().rev().flatten().try_for_each(|(ingestion, _)| ingestion.finish());
+        self.renew_view(renewal);
+        finished
     }
 }
 
@@ -332,8 +350,11 @@ impl std::fmt::Debug for FjallStorage {
 }
 
 struct FjallView {
-    snapshot: Snapshot,
-    partitions: Partitions,
+    /// fjall's count of changes when the view was opened. Each ingestion and each merge raises it.
+    seqno: SeqNo,
+    tables: [Tables; PARTITION_STARTS.len()],
+    /// They keep the store locked. Otherwise, the next opening could delete the files of merged tables.
+    _partitions: Partitions,
     /// Dropped last, after all fields that use it.
     directory: Arc<Directory>,
 }
@@ -366,12 +387,12 @@ impl View for FjallView {
 
 impl FjallView {
     fn new(database: &Database, partitions: &Partitions, directory: &Arc<Directory>) -> Self {
-        Self { snapshot: database.snapshot(), partitions: partitions.clone(), directory: Arc::clone(directory) }
+        let (seqno, tables) = (database.visible_seqno(), partitions.each_ref().map(Tables::of));
+        Self { seqno, tables, _partitions: partitions.clone(), directory: Arc::clone(directory) }
     }
 
     fn stored(&self, key: &[u8]) -> Result<Option<Bytes>, Fault> {
-        let found = self.snapshot.get(&self.partitions[partition_of(key)], key);
-        Ok(found.map_err(|error| self.directory.failed(error))?.map(Bytes::from))
+        self.tables[partition_of(key)].get(key).map_err(|error| self.directory.failed(error))
     }
 
     /// The value of a key with this record, which is empty if the value is [large](large_values).
@@ -388,15 +409,14 @@ impl FjallView {
         start: Bound<&[u8]>,
         end: Bound<&[u8]>,
     ) -> impl Iterator<Item = Result<(Bytes, Bytes), Fault>> + Send + use<'v> {
-        let entries = self.snapshot.range::<&[u8], _>(&self.partitions[partition], (start, end));
-        entries.map(move |entry| {
-            let (key, record) = entry.into_inner().map_err(|error| self.directory.failed(error))?;
+        self.tables[partition].range(start, end).map(move |entry| {
+            let (key, record) = entry.map_err(|error| self.directory.failed(error))?;
             if partition > 0 && record.len() <= COPIED_BYTES_MAX {
                 let mut copy = Bytes::from([&*key, &*record].concat());
                 return Ok((copy.split_to(key.len()), copy));
             }
-            let value = self.with_large(&key, Bytes::from(record))?;
-            Ok((Bytes::from(key), value))
+            let value = self.with_large(&key, record)?;
+            Ok((key, value))
         })
     }
 }
@@ -516,5 +536,27 @@ mod tests {
         storage.compact_first().unwrap();
         assert_eq!(storage.tombstones(), 0);
         assert_eq!(storage.view().range(Bound::Unbounded, Bound::Unbounded).count(), 40);
+    }
+
+    #[test]
+    fn an_open_view_keeps_no_deleted_or_overwritten_keys_in_the_merged_tables() {
+        let folder = tempfile::tempdir().unwrap();
+        let storage = FjallStorage::create(Directory::new(folder.path().join("store"), true, None)).unwrap();
+        let key = |number: u8| Bytes::from(vec![0x20, number]);
+        let write = |numbers: std::ops::Range<u8>, value: Option<&'static str>| {
+            storage.ingest(&mut numbers.map(|number| (key(number), value.map(Bytes::from)))).unwrap();
+        };
+        write(0..50, Some("old"));
+        let open = storage.view();
+        write(0..50, Some("new"));
+        write(0..10, None);
+        storage.compact_first().unwrap();
+        assert_eq!((storage.tombstones(), storage.partitions[0].approximate_len()), (0, 40));
+        // The second merge makes fjall forget the first tables.
+        write(10..20, None);
+        storage.compact_first().unwrap();
+        let kept: Vec<_> = open.range(Bound::Unbounded, Bound::Unbounded).map(Result::unwrap).collect();
+        assert_eq!(kept, (0..50).map(|number| (key(number), Bytes::from("old"))).collect::<Vec<_>>());
+        assert_eq!((open.get(&key(0)).unwrap(), storage.view().get(&key(0)).unwrap()), (Some("old".into()), None));
     }
 }

@@ -18,6 +18,7 @@ mod large_values;
 pub(crate) mod memory;
 pub(crate) mod place;
 pub(crate) mod table_compaction;
+mod tables;
 pub(crate) mod write_back;
 
 use std::ops::Bound;

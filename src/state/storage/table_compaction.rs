@@ -1,7 +1,7 @@
 //! Control of fjall's merges, so that they do not disturb other users of the disk: tables are synced while they are
 //! written (`write_back`), and the space of merged tables is freed gradually.
 //!
-//! fjall deletes merged tables while it holds a lock that every reader needs. Deleting a table of 64 MiB can take as
+//! fjall deletes merged tables while it holds a lock that flushes and new views need. Deleting a table of 64 MiB can take as
 //! long as a hundred syncs (`reclaim`), and there are up to a dozen. So handles keep the old tables alive until the
 //! merge is over, and another thread deletes them. The store drops these handles when it closes. Otherwise a handle could
 //! delete a file while the store is opened again, or the file of a new table with the same number.

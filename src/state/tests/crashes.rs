@@ -190,6 +190,16 @@ fn cleanup_goes_on_after_a_crash_where_it_stopped() {
 }
 
 #[test]
+fn large_values_make_the_chunks_of_a_cleanup_shorter() {
+    let mut rig = Rig::in_memory();
+    rig.apply((0..9).map(|_| put("hot", &"v".repeat(9 * 1024))));
+    rig.flush();
+    rig.ok(compact(10));
+    assert!(rig.machine().take_cleanup().unwrap().in_chunks_of(30).run().unwrap(), "the first chunk is not all");
+    assert_eq!(rig.reader().cleaned_revision(), Revision::new(4));
+}
+
+#[test]
 fn the_last_revision_is_cleaned_up_whole() {
     let mut rig = Rig::in_memory();
     rig.apply((0..50).map(|key| put(&format!("k{key}"), "")));

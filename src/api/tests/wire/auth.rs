@@ -688,3 +688,29 @@ async fn clients_that_do_not_log_in_make_way() {
     member.kv().await.range(with(Some(&token), get("b", ""))).await.expect("a range");
     member.stop().await;
 }
+
+/// A client can open its streams long before it has a watcher or a lease.
+#[tokio::test]
+async fn a_stream_with_a_token_is_kept_before_its_first_message() {
+    let member = secured_with(Options { connections_per_address_max: 10, ..Options::default() }).await;
+    let token = log_in(&member, "writer").await;
+    let (begin, begun) = futures::channel::oneshot::channel::<()>();
+    let begun = futures::FutureExt::shared(begun);
+    let later = || futures::stream::once(begun.clone());
+    let create = |_| {
+        let create = pb::WatchCreateRequest { key: "b".into(), ..Default::default() };
+        pb::WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) }
+    };
+    let mut watches = WatchClient::new(member.channel().await);
+    let mut events = watches.watch(with(Some(&token), later().map(create))).await.expect("a stream").into_inner();
+    let (mut leases, renewal) = (member.lease().await, later().map(|_| pb::LeaseKeepAliveRequest { id: 9 }));
+    let mut renewals = leases.lease_keep_alive(with(Some(&token), renewal)).await.expect("a stream").into_inner();
+    let mut anonymous = Vec::new();
+    for _ in 0..20 {
+        anonymous.push(Stream::open(&member).await);
+    }
+    begin.send(()).expect("both streams");
+    assert!(events.message().await.expect("an open stream").expect("an answer").created);
+    assert_eq!(renewals.message().await.expect("an open stream").expect("an answer").ttl, 600);
+    member.stop().await;
+}

@@ -4,7 +4,6 @@
 //! `targetingKey` is the client name in rollouts. See `flag.rs` for the format of flags, and `events.rs` for the stream
 //! of changes.
 
-use axum::Json as JsonBody;
 use axum::extract::State;
 use axum::http::header::{CACHE_CONTROL, ETAG, IF_NONE_MATCH};
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
@@ -26,6 +25,7 @@ use crate::request::body::Json;
 use crate::request::call::Call;
 use crate::request::caller::Caller;
 use crate::request::query::Query;
+use crate::request::reply::json_response;
 use crate::site::tag_of;
 use crate::state::Rest;
 
@@ -120,16 +120,16 @@ pub(crate) async fn evaluate_one(
             error_code: "FLAG_NOT_FOUND",
             error_details: "there is no such flag in the configuration of this client".to_owned(),
         };
-        return Ok((StatusCode::NOT_FOUND, JsonBody(missing)).into_response());
+        return Ok((StatusCode::NOT_FOUND, json_response(&missing)).into_response());
     };
     let answer = || {
         if !plain(item).is_object() {
             let wrong = NotEvaluated { key, error_code: "PARSE_ERROR", error_details: EXPECTED.to_owned() };
-            return (StatusCode::UNPROCESSABLE_ENTITY, JsonBody(wrong)).into_response();
+            return (StatusCode::UNPROCESSABLE_ENTITY, json_response(&wrong)).into_response();
         }
         match evaluate(&key, item, &mut Context::new(request.context, rest.handle.wall_clock_ms() / 1000)) {
-            Ok(evaluated) => JsonBody(evaluated).into_response(),
-            Err(error) => (StatusCode::BAD_REQUEST, JsonBody(error)).into_response(),
+            Ok(evaluated) => json_response(&evaluated),
+            Err(error) => (StatusCode::BAD_REQUEST, json_response(&error)).into_response(),
         }
     };
     Ok(rest.rendering.run(&namespace, item.value.len(), answer).await)
@@ -175,7 +175,7 @@ pub(crate) async fn evaluate_all(
             return (tag, StatusCode::NOT_MODIFIED.into_response());
         }
         let since = Cursor { epoch: rest.epoch(), revision };
-        (tag, JsonBody(BulkEvaluation { flags, event_streams: [EventStream::of(&set, since)] }).into_response())
+        (tag, json_response(&BulkEvaluation { flags, event_streams: [EventStream::of(&set, since)] }))
     };
     let (tag, mut response) = rest.rendering.run(&set.namespace, effective.size(), answer).await;
     let headers = response.headers_mut();

@@ -169,6 +169,8 @@ fn read_yaml(what: &str, text: &[u8], files: usize) -> Result<Transfer, Problem>
             max_recorded_anchor_events: nodes_max,
         },
         alias_limits: serde_saphyr::alias_limits! { max_total_replayed_events: nodes_max },
+        // The library copies a merged value at each level of its nesting, and no budget counts these copies.
+        merge_keys: serde_saphyr::MergeKeyPolicy::Error,
     };
     serde_saphyr::from_slice_with_options(text, options).map_err(|error| {
         let error = error.without_snippet();
@@ -196,7 +198,7 @@ mod tests {
 
     #[test]
     fn every_text_is_the_same_after_a_journey_in_yaml() {
-        let keys = ["50", "no", "~", "null", "1e3", "a: b", "# c", "---", "- x", "ü", "a/b"];
+        let keys = ["50", "no", "~", "null", "1e3", "a: b", "# c", "---", "- x", "ü", "a/b", "<<"];
         let texts = ["", " a\n  b\n", "a\r\nb", "\n\n", "a\t\n\n\n", "ü\u{7}\u{2028}"];
         for text in keys.iter().chain(&texts) {
             let item = serde_json::json!({"value": text, "content_type": "text/plain"});
@@ -243,6 +245,12 @@ mod tests {
             assert!(read(100).is_ok());
             assert_eq!(read(too_many).unwrap_err().kind(), Kind::InvalidRequest);
         }
+    }
+
+    #[test]
+    fn merge_keys_are_refused() {
+        let merged = "sets:\n- {app: a, env: b, values: {x: {<<: {y: 1}}}}\n";
+        assert_eq!(read_yaml("", merged.as_bytes(), 1).unwrap_err().kind(), Kind::InvalidRequest);
     }
 
     #[test]
