@@ -20,7 +20,7 @@ use crate::sync::{
 use crate::{
     Amend, AmendOutcome, Campaign, Claim, ClaimOutcome, GiveUp, GiveUpOutcome, Idempotent, IdempotentOutcome, Invalid,
     Ledger, LimitOutcome, Notify, NotifyOutcome, OpenChosenSession, OpenSession, Proclaim, ProclaimOutcome,
-    PutExpiring, PutExpiringOutcome, Release, ReleaseOutcome, RequiredPermission, SessionOutcome, SetLimit,
+    PutExpiring, PutExpiringOutcome, Release, ReleaseOutcome, RequiredPermission, SessionOutcome, SetLimit, TakeBack,
 };
 
 /// The command of one recipe.
@@ -136,6 +136,8 @@ recipes! {
     8 Notify needs TakePart -> NotifyOutcome,
     /// Opens a session whose id a client chose.
     9 OpenChosenSession needs TakePart -> SessionOutcome,
+    /// Gives up a claim for a client.
+    10 TakeBack -> GiveUpOutcome,
     /// Makes a session a candidate in an election.
     20 Campaign -> ClaimOutcome,
     /// Changes the leader's value.
@@ -216,7 +218,7 @@ impl Command {
     /// barrier, a message on loan, a candidacy. Nothing is decoded.
     #[must_use]
     pub fn is_release(encoded: &[u8]) -> bool {
-        const RELEASES: [u8; 5] = [Release::TAG, GiveUp::TAG, Leave::TAG, Settle::TAG, StepDown::TAG];
+        const RELEASES: [u8; 6] = [Release::TAG, GiveUp::TAG, TakeBack::TAG, Leave::TAG, Settle::TAG, StepDown::TAG];
         encoded.first().is_some_and(|tag| RELEASES.contains(tag))
     }
 

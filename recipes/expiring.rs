@@ -45,6 +45,9 @@ pub enum PutExpiringOutcome {
 impl PutExpiring {
     pub(crate) fn check(&self) -> Result<(), Invalid> {
         check_key(&self.key)?;
+        if crate::lists_keys(&self.key) {
+            return Err(Invalid::RecordMisplaced);
+        }
         if self.lease.record.is_some() {
             return Err(Invalid::RecordContends);
         }
@@ -78,6 +81,13 @@ mod tests {
     fn put(ledger: &mut MemoryLedger, lease: i64, expect: Vec<Expect>) -> PutExpiringOutcome {
         let lease = OpenSession { lease: LeaseId::new(lease), ttl: 10, record: None };
         ledger.run(PutExpiring { key: "k".into(), value: "v".into(), lease, expect })
+    }
+
+    #[test]
+    fn the_record_of_a_claim_cannot_be_forged() {
+        let lease = OpenSession { lease: LeaseId::new(1), ttl: 10, record: None };
+        let forged = PutExpiring { key: "/a/_meta/lock-sets/s/1".into(), value: "{}".into(), lease, expect: vec![] };
+        assert_eq!(forged.check(), Err(Invalid::RecordMisplaced));
     }
 
     #[test]

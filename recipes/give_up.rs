@@ -36,6 +36,21 @@ pub struct GiveUp {
 
 wire!(GiveUp { record, token, extent });
 
+/// Gives up a claim for a client that has hung up, or has lost the right to it.
+///
+/// Members propose this command with all rights. So it checks what the client's own rights would have prevented.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TakeBack {
+    /// The claim, and the conditions.
+    pub give_up: GiveUp,
+    /// The lease of the client's request. A key on another lease is not its claim, even if the key is named after this lease.
+    pub lease: LeaseId,
+    /// Whether the lease may end with the claim. Otherwise, such a claim stays.
+    pub may_end_lease: bool,
+}
+
+wire!(TakeBack { give_up, lease, may_end_lease });
+
 /// Part of a claim to give up, with conditions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum GiveUpExtent {
@@ -172,6 +187,25 @@ impl GiveUp {
         }
         keys.iter().try_for_each(|key| ledger.delete(key))?;
         Ok(GiveUpOutcome::Gone { token })
+    }
+}
+
+impl TakeBack {
+    pub(crate) fn check(&self) -> Result<(), Invalid> {
+        self.give_up.check()
+    }
+
+    pub(crate) const fn permission(&self) -> RequiredPermission<'_> {
+        self.give_up.permission()
+    }
+
+    pub(crate) fn apply<L: Ledger>(&self, ledger: &mut L) -> Result<GiveUpOutcome, L::Fault> {
+        let record = ledger.get(&self.give_up.record)?.filter(|record| record.lease == self.lease);
+        let Some(record) = record else { return Ok(GiveUpOutcome::NotHeld) };
+        if !self.may_end_lease && ledger.ends_with(self.lease, &record.key) {
+            return Ok(GiveUpOutcome::Stays { holds: ClaimRecord::of(&record).hold_count() });
+        }
+        self.give_up.apply(ledger)
     }
 }
 

@@ -48,7 +48,7 @@ pub use claim_record::{ClaimRecord, PLACES_MAX, weight_of};
 pub use command::{Command, Outcome, Recipe, apply};
 pub use election::{Campaign, Proclaim, ProclaimOutcome, ValueMetadata};
 pub use expiring::{PutExpiring, PutExpiringOutcome};
-pub use give_up::{GiveUp, GiveUpExtent, GiveUpOutcome, Notice};
+pub use give_up::{GiveUp, GiveUpExtent, GiveUpOutcome, Notice, TakeBack};
 pub use guard::{GUARDS_MAX, Guard, broken_guard, decode_guards, encode_guards};
 pub use idempotency::{Idempotent, IdempotentOutcome, RECORDS_MAX, was_answered};
 pub use invalid::{Invalid, TTL_SECONDS_MAX};

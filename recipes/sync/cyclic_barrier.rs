@@ -117,7 +117,7 @@ impl Arrive {
             // Only another client can have written more keys than a generation has parties.
             let waiting = ledger.contenders(&prefix)?.iter().take(PARTIES_MAX as usize);
             let waiting: Vec<Bytes> = waiting.map(|party| party.key.clone()).collect();
-            ledger.put(record, numbers::write([generation + 1, self.parties.into()]), LeaseId::NONE)?;
+            ledger.put(record, numbers::write([generation.wrapping_add(1), self.parties.into()]), LeaseId::NONE)?;
             waiting.iter().try_for_each(|party| ledger.delete(party))?;
             return Ok(ArriveOutcome::Tripped { generation });
         }

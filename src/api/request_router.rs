@@ -27,11 +27,12 @@ use crate::auth::{AccessTokens, Credentials};
 use crate::connection::account::{Account, Charge};
 use crate::connection::activity::{ActiveRequest, Activity};
 use crate::connection::admission::is_one_too_many;
+use crate::connection::read_ahead::{ReadAhead, RequestBody};
 use crate::connection::request_memory::{MemoryShare, RequestMemory};
 use crate::connection::response_memory::{LIMIT_REACHED, Sending};
 use crate::connection::unread_body;
 use crate::error::too_many_requests;
-use crate::frame::{Inbound, Outbound};
+use crate::frame::{Inbound, Outbound, STREAMS};
 use crate::grpc::{Inflater, Services, settle_encoding, with_reason};
 use crate::ops;
 use crate::options::Options;
@@ -39,6 +40,9 @@ use crate::served_apis::ServedApis;
 use crate::traces::{Protocol, RequestSpan, Traces};
 use crate::traffic::Traffic;
 use crate::wake_queue::WakeQueue;
+
+/// Maximum number of headers of a request, as hyper has it for HTTP/1. Each takes about 150 bytes until the answer has ended.
+const HEADERS_MAX: usize = 100;
 
 /// Routes the requests of one connection. Cheap to clone.
 #[derive(Clone)]
@@ -140,10 +144,12 @@ impl RequestRouter {
         let span = routes.traces.as_ref().and_then(|traces| traces.begin(&request, protocol));
         let response = if charge.is_none() && !ops::is_probe(request.uri().path()) {
             routes.refuse(request.uri().path(), speaks_grpc)
+        } else if request.headers().len() > HEADERS_MAX {
+            Pending::Http(Box::pin(std::future::ready(Ok(StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE.into_response()))))
         } else if speaks_grpc {
-            routes.call_grpc(request, request_memory.of_call(), &request_memory)
+            routes.call_grpc(with_body(request, &request_memory), request_memory.of_call(), &request_memory)
         } else {
-            routes.call_http(request, self.apis, &request_memory)
+            routes.call_http(with_body(request, &request_memory), self.apis, &request_memory)
         };
         Answer { response, span, active_request, charge }
     }
@@ -180,7 +186,12 @@ impl Service<Request<Incoming>> for RequestRouter {
 impl Routes {
     /// Answers a gRPC call. `share` is the memory for its incomplete messages; `None` if its pool has too many
     /// requests.
-    fn call_grpc(&self, mut request: Request<Incoming>, share: Option<MemoryShare>, memory: &RequestMemory) -> Pending {
+    fn call_grpc(
+        &self,
+        mut request: Request<RequestBody>,
+        share: Option<MemoryShare>,
+        memory: &RequestMemory,
+    ) -> Pending {
         let Traffic { received, sent } = &self.traffic;
         let path = request.uri().path().to_owned();
         let admitted = if is_one_too_many(&path, request.extensions_mut()) {
@@ -217,7 +228,12 @@ impl Routes {
         Pending::Grpc { path: path.to_owned(), response, sent: self.traffic.sent.clone() }
     }
 
-    fn call_http(&self, mut request: Request<Incoming>, apis: ServedApis, request_memory: &RequestMemory) -> Pending {
+    fn call_http(
+        &self,
+        mut request: Request<RequestBody>,
+        apis: ServedApis,
+        request_memory: &RequestMemory,
+    ) -> Pending {
         if let Some(uri) = with_one_slash(request.uri()) {
             *request.uri_mut() = uri;
         }
@@ -243,6 +259,14 @@ impl Routes {
             ServedApis::Grpc => Box::pin(std::future::ready(Ok(only_grpc()))),
         })
     }
+}
+
+/// Begins to [read ahead](ReadAhead) the body of a request, if it is a stream of requests over HTTP/2.
+fn with_body(request: Request<Incoming>, memory: &RequestMemory) -> Request<RequestBody> {
+    let path = request.uri().path();
+    let of_gateway = || !path.starts_with("/v1/") && (path.ends_with("/watch") || path.ends_with("/lease/keepalive"));
+    let is_stream = request.version() == Version::HTTP_2 && (STREAMS.contains(&path) || of_gateway());
+    request.map(|body| if is_stream { Either::Right(ReadAhead::new(body, memory.share())) } else { Either::Left(body) })
 }
 
 /// The URI with a single slash at the start of its path. Clients whose endpoint ends with a slash request

@@ -101,6 +101,7 @@ pub(crate) struct Inner {
     pub(crate) give_ups: GiveUps,
     pub(crate) session_streams: OpenStreams,
     pub(crate) long_reads: LongRequests,
+    pub(crate) user_reads: LongRequests,
     pub(crate) large_reads: LongRequests,
     /// The [places](request_size::USER_PLACES) of each tenant among the writes under way.
     pub(crate) user_writes: KeyedSemaphore,
@@ -483,7 +484,7 @@ impl Handle {
     }
 
     /// Whether the limits for long requests do not apply to a caller.
-    fn is_root(&self, identity: &Identity) -> bool {
+    pub(crate) fn is_root(&self, identity: &Identity) -> bool {
         !self.auth().is_enabled() || self.auth().permit_root(identity).is_ok()
     }
 
@@ -546,11 +547,12 @@ impl Handle {
         read: impl FnOnce(&Reader) -> Result<T, ReadError> + Send + 'static,
     ) -> Result<T, Error> {
         let (inner, user) = (Arc::clone(&self.inner), identity.tenant().to_owned());
-        let (reader, _caller) = self.context().reader.for_caller();
+        let ((reader, _caller), is_root) = (self.context().reader.for_caller(), self.is_root(identity));
         in_own_task(Box::pin(async move {
-            let permit = inner.long_reads.acquire(&user).await?;
+            let of_users = if is_root { None } else { Some(inner.user_reads.acquire(&user).await?) };
+            let permits = (of_users, inner.long_reads.acquire(&user).await?);
             let read = move || {
-                let _permit = permit;
+                let _permits = permits;
                 read(&reader)
             };
             let answer = inner.context.execution.blocking(read).await;

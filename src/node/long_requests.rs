@@ -58,6 +58,13 @@ impl LongRequests {
         Self { all: Arc::new(Semaphore::new(READS_MAX)), users: KeyedSemaphore::new(OF_USER_MAX) }
     }
 
+    /// A further limit for the reads of users other than root. A read keeps a processor busy, and more reads than `processors` would slow down the
+    /// state machine.
+    pub(crate) fn reads_of_users(processors: usize) -> Self {
+        let (all, of_user) = (processors.max(2), (processors / 2).max(1));
+        Self { all: Arc::new(Semaphore::new(all)), users: KeyedSemaphore::new(of_user) }
+    }
+
     /// For reads whose answers take much memory.
     pub(crate) fn large_reads() -> Self {
         Self { all: Arc::new(Semaphore::new(LARGE_READS_MAX)), users: KeyedSemaphore::new(1) }
@@ -303,6 +310,24 @@ mod tests {
         handle.context().consensus.flush().await.unwrap();
         timeout(Duration::from_secs(60), wait_for_store(reader)).await.expect("a merge");
         assert_eq!(reader.garbage(), 0);
+        drop(handle);
+        node.stop().await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn the_long_reads_of_a_user_get_half_of_the_processors() {
+        for (processors, expected) in [(1, [1, 1, 0]), (2, [1, 1, 0]), (7, [3, 3, 1])] {
+            let reads = LongRequests::reads_of_users(processors);
+            let begin_all = |user| std::iter::from_fn(|| reads.acquire(user).now_or_never()).collect::<Vec<_>>();
+            assert_eq!(["a", "b", "c"].map(begin_all).each_ref().map(Vec::len), expected);
+        }
+        let directory = tempfile::tempdir().unwrap();
+        let node = testing::start(directory.path().join("a")).await;
+        let handle = node.handle();
+        let eve = testing::enable_auth(&handle).await;
+        let all = Arc::clone(&handle.inner().user_reads.all);
+        let free = all.available_permits();
+        assert_eq!(handle.read_aside(&eve, move |_| Ok(all.available_permits())).await.unwrap(), free - 1);
         drop(handle);
         node.stop().await.unwrap();
     }

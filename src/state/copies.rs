@@ -1,7 +1,7 @@
-//! Copies of many short byte strings in few allocations.
+//! Copies of byte strings, so that they do not keep large buffers alive.
 
 use bytes::{Bytes, BytesMut};
-use model::KeyValue;
+use model::{Event, EventKind, KeyValue};
 
 /// Size of the first block in bytes. Each further one is twice as large, up to [`BLOCK_BYTES_MAX`].
 const BLOCK_BYTES_MIN: usize = 64;
@@ -11,7 +11,26 @@ const BLOCK_BYTES_MAX: usize = 64 * 1024;
 /// Maximum length of a string that shares a block. A longer one gets memory of its own.
 const SHARED_BYTES_MAX: usize = 512;
 
-/// Copies byte strings that are dropped together: each one keeps the memory of its neighbours.
+/// Size in bytes up to which a log entry shares its memory with all of its keys and values.
+const SMALL_ENTRY_BYTES: usize = 1024;
+
+/// Largest ratio of the size of any other entry to that of a key or a value that shares its memory.
+const ENTRY_RATIO_MAX: usize = 4;
+
+/// Copies the keys and values that are a small part of their log entry. Limits of memory count only their length, but each keeps the whole entry.
+pub(crate) fn detach_from_entry(events: &mut [Event], entry_bytes: usize) {
+    if entry_bytes <= SMALL_ENTRY_BYTES {
+        return;
+    }
+    let puts = events.iter_mut().filter(|event| event.kind == EventKind::Put);
+    for part in puts.flat_map(|event| [&mut event.kv.key, &mut event.kv.value]) {
+        if part.len() < entry_bytes / ENTRY_RATIO_MAX {
+            *part = Bytes::copy_from_slice(part);
+        }
+    }
+}
+
+/// Copies many short byte strings in few allocations. Use it for strings that are dropped together: each one keeps the memory of its neighbours.
 #[derive(Debug, Default)]
 pub(crate) struct Copies {
     block: BytesMut,

@@ -132,6 +132,12 @@ const BOUNDS: &[(&str, &str, &[&str])] = &[
         &["ARRIVAL_DEADLINE: Duration = Duration::from_secs(30);"],
     ),
     ("headers of a request | 16 KiB", "src/api/connection/mod.rs", &["HEADERS_BYTES_MAX: u32 = 16 * 1024;"]),
+    ("headers of a request | 16 KiB, and 100 headers", "src/api/request_router.rs", &["HEADERS_MAX: usize = 100;"]),
+    (
+        "requests that wait in one stream of watches or keepalives over HTTP/2 | 16 MiB",
+        "src/api/connection/read_ahead.rs",
+        &["const BYTES_MAX: usize = 16 * 1024 * 1024;"],
+    ),
     (
         "incomplete requests of one address | 128 MiB; a request without a body counts as 8 KiB",
         "src/api/connection/request_memory.rs",
@@ -321,7 +327,7 @@ const BOUNDS: &[(&str, &str, &[&str])] = &[
     (
         "reads of more than 500 keys, or 256 KB, at a time | 10, and 8 of one user",
         "src/node/long_requests.rs",
-        &["READS_MAX: usize = 10;", "OF_USER_MAX: usize = 8;"],
+        &["READS_MAX: usize = 10;", "OF_USER_MAX: usize = 8;", "(processors.max(2), (processors / 2).max(1))"],
     ),
     (
         "writes under way, of all clients | 5,000, and 64 MiB; a fifth more",

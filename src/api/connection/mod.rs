@@ -12,6 +12,7 @@ mod frame_limit;
 pub(crate) mod head_deadline;
 pub(crate) mod listener;
 pub(crate) mod protocol_sniff;
+pub(crate) mod read_ahead;
 pub(crate) mod request_memory;
 pub(crate) mod response_memory;
 mod shares;

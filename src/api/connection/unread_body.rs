@@ -7,13 +7,15 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use axum::BoxError;
 use bytes::Bytes;
 use http::{Request, Version};
 use http_body::{Body, Frame, SizeHint};
 use http_body_util::BodyExt;
-use hyper::body::Incoming;
 use parking_lot::Mutex;
 use tokio::time::timeout;
+
+use crate::connection::read_ahead::RequestBody;
 
 /// Maximum number of bytes of the rest that are read, and maximum time for it.
 const BYTES_MAX: usize = 64 * 1024;
@@ -21,21 +23,21 @@ const WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// The body of a request. When it is dropped, it passes on its unread rest.
 pub(crate) struct Watched {
-    body: Option<Incoming>,
+    body: Option<RequestBody>,
     rest: Rest,
 }
 
 /// The place for the unread rest of a body.
 #[derive(Clone, Default)]
-pub(crate) struct Rest(Arc<Mutex<Option<Incoming>>>);
+pub(crate) struct Rest(Arc<Mutex<Option<RequestBody>>>);
 
 /// Whether the client could lose the answer to this request.
-pub(crate) fn matters(request: &Request<Incoming>) -> bool {
+pub(crate) fn matters(request: &Request<RequestBody>) -> bool {
     request.version() == Version::HTTP_2 && !request.body().is_end_stream()
 }
 
 /// Makes the body of a request pass on its rest.
-pub(crate) fn watched(request: Request<Incoming>) -> (Request<Watched>, Rest) {
+pub(crate) fn watched(request: Request<RequestBody>) -> (Request<Watched>, Rest) {
     let rest = Rest::default();
     (request.map(|body| Watched { body: Some(body), rest: rest.clone() }), rest)
 }
@@ -65,9 +67,9 @@ impl Drop for Watched {
 
 impl Body for Watched {
     type Data = Bytes;
-    type Error = hyper::Error;
+    type Error = BoxError;
 
-    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, hyper::Error>>> {
+    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, BoxError>>> {
         self.body.as_mut().map_or(Poll::Ready(None), |body| Pin::new(body).poll_frame(cx))
     }
 

@@ -7,11 +7,11 @@ use std::task::{Context, Poll, ready};
 use bytes::{Bytes, BytesMut};
 use http_body::{Body, Frame};
 use http_body_util::Either;
-use hyper::body::Incoming;
 use prometheus_client::metrics::counter::Counter;
 use tokio::task::coop::poll_proceed;
 use tonic::Status;
 
+use crate::connection::read_ahead::RequestBody;
 use crate::connection::request_memory::MemoryShare;
 use crate::error::too_many_requests;
 use crate::frame::decoding::{AT_ONCE_BYTES, Turn, turn};
@@ -20,7 +20,7 @@ use crate::gateway;
 use crate::grpc::Inflater;
 
 /// The methods with a stream of requests.
-pub(super) const STREAMS: [&str; 4] = [
+pub(crate) const STREAMS: [&str; 4] = [
     "/etcdserverpb.Watch/Watch",
     "/etcdserverpb.Lease/LeaseKeepAlive",
     "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo",
@@ -32,7 +32,7 @@ const SECOND_REQUEST: &str = "cardinality violation: received multiple request m
 
 /// The body of a call from a connection or from the JSON gateway. Both have the same type, so that the services are
 /// compiled once.
-pub(crate) type CallBody = Inbound<Either<Incoming, gateway::Messages>>;
+pub(crate) type CallBody = Inbound<Either<RequestBody, gateway::Messages>>;
 
 /// A request's body.
 #[derive(Debug)]

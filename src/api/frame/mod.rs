@@ -7,6 +7,6 @@ mod outbound;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use inbound::{CallBody, Inbound};
+pub(crate) use inbound::{CallBody, Inbound, STREAMS};
 pub(crate) use limits::bytes_max_of;
 pub(crate) use outbound::Outbound;

@@ -37,6 +37,9 @@ const LEADER_MISSING: &str = "\"leader\" field must be provided";
 /// The error for a candidacy that is gone after waiting. etcd does not check this.
 const SESSION_EXPIRED: &str = "election: session is expired";
 
+/// Size in bytes up to which the value of a waiting candidate fits into the memory that each request counts with.
+const SMALL_VALUE_BYTES: usize = 4096;
+
 /// The v3election service.
 #[derive(Debug)]
 pub(crate) struct Election {
@@ -51,6 +54,10 @@ impl Election {
     async fn answer_campaign(&self, request: Request<pb::CampaignRequest>) -> Result<pb::CampaignResponse, Status> {
         let (caller, pb::CampaignRequest { name, lease, value }) =
             self.context.accept(Method::Campaign, request).await?;
+        // Copies, because each field keeps the whole message in memory, with its unknown fields.
+        let [name, value] = [name, value].map(|field| bytes::Bytes::copy_from_slice(&field));
+        let reserve = || self.context.handle().reserve_followed(caller.tenant(), "", value.len());
+        let _memory = (value.len() > SMALL_VALUE_BYTES).then(reserve).transpose().map_err(status)?;
         let prefix = prefix_of(&name);
         self.context.handle().locks().check_line(&caller, &prefix).map_err(status)?;
         let session = claimant(&self.context, caller.clone(), lease).await?;

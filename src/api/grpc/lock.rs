@@ -40,6 +40,8 @@ impl Lock {
     async fn answer_lock(&self, request: Request<pb::LockRequest>) -> Result<pb::LockResponse, Status> {
         let (caller, pb::LockRequest { name, lease }) = self.context.accept(Method::Lock, request).await?;
         let prefix = prefix_of(&name);
+        // The name keeps the whole message in memory, with its unknown fields.
+        drop(name);
         self.context.handle().locks().check_line(&caller, &prefix).map_err(status)?;
         let session = claimant(&self.context, caller.clone(), lease).await?;
         let request = ClaimRequest {

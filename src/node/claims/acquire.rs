@@ -159,7 +159,7 @@ impl Locks<'_> {
     ) -> Result<(Decision, ClaimGuard), Error> {
         let ClaimProposal { recipe, records, gives_back, places } = proposal;
         let gives_back =
-            gives_back.map(|extent| GiveBack { user: identity.tenant().to_owned(), records: records.clone(), extent });
+            gives_back.map(|extent| GiveBack { identity: identity.clone(), records: records.clone(), extent });
         let handle = self.handle.clone();
         let proposed = Box::pin(async move { handle.run(identity, recipe).await });
         let (revision, outcome, guard) = self.guarded(gives_back, proposed).await?;

@@ -9,7 +9,7 @@ use consensus::uncancelled;
 use futures::future::BoxFuture;
 use model::{Identity, LeaseId, Revision};
 use recipes::sync::{ArriveOutcome, EnterOutcome, NominateOutcome};
-use recipes::{ClaimOutcome, GiveUp, GiveUpExtent, contender_key};
+use recipes::{ClaimOutcome, GiveUp, GiveUpExtent, TakeBack, contender_key};
 use tokio::time::Instant;
 
 use crate::error::Error;
@@ -82,8 +82,8 @@ impl ClaimingOutcome for NominateOutcome {
 /// Key and condition with which a claim is given up.
 #[derive(Clone, Debug)]
 pub(crate) struct GiveBack {
-    /// The user of the request.
-    pub(crate) user: String,
+    /// The client of the request.
+    pub(crate) identity: Identity,
     /// Prefix of the key of its record; the session follows.
     pub(crate) records: Bytes,
     /// Condition that the log checks.
@@ -93,16 +93,17 @@ pub(crate) struct GiveBack {
 /// Claim that a request has made. Dropping the guard gives the claim up, unless [`Self::keep`] was called.
 #[derive(Debug)]
 pub(crate) struct ClaimGuard {
-    made: Option<Box<(Handle, String, LeaseId, GiveUp)>>,
+    made: Option<Box<(Handle, Identity, LeaseId, GiveUp)>>,
 }
 
 impl ClaimGuard {
     /// Guards the new claim in `outcome`, if `gives_back` is set.
     fn of(handle: &Handle, gives_back: Option<GiveBack>, outcome: &impl ClaimingOutcome) -> Self {
-        let made = gives_back.zip(outcome.new_claim()).map(|(GiveBack { user, records, extent }, (lease, token))| {
-            let record = contender_key(&records, lease);
-            Box::new((handle.plain(), user, lease, GiveUp { record, token: Some(token), extent }))
-        });
+        let made =
+            gives_back.zip(outcome.new_claim()).map(|(GiveBack { identity, records, extent }, (lease, token))| {
+                let record = contender_key(&records, lease);
+                Box::new((handle.plain(), identity, lease, GiveUp { record, token: Some(token), extent }))
+            });
         Self { made }
     }
 
@@ -116,11 +117,11 @@ impl ClaimGuard {
 impl Drop for ClaimGuard {
     fn drop(&mut self) {
         let Some(made) = self.made.take() else { return };
-        let (handle, user, lease, give_up) = *made;
+        let (handle, identity, lease, give_up) = *made;
         tokio::spawn(async move {
-            // If this fails too, the claim ends with its session. The member acts for the cluster here, not for the client.
-            let run = || Box::pin(handle.run(Identity::cluster(), give_up));
-            if let Some(Err(error)) = handle.give_up_in_turn(user, lease, run).await {
+            // If this fails too, the claim ends with its session.
+            let run = || Box::pin(handle.give_up_for(&identity, lease, give_up));
+            if let Some(Err(error)) = handle.give_up_in_turn(identity.tenant().to_owned(), lease, run).await {
                 tracing::debug!(%error, "could not give back the place of a client that hung up");
             }
         });
@@ -128,6 +129,13 @@ impl Drop for ClaimGuard {
 }
 
 impl Handle {
+    /// Gives up the claim that `client` has made with `lease`. The member acts with all rights, but ends no session of another client.
+    pub(crate) async fn give_up_for(&self, client: &Identity, lease: LeaseId, give_up: GiveUp) -> Result<(), Error> {
+        let is_of_another = || self.leases().info(lease).is_some_and(|info| info.is_of_another(client));
+        let may_end_lease = self.is_root(client) || !is_of_another();
+        self.plain().run(Identity::cluster(), TakeBack { give_up, lease, may_end_lease }).await.map(drop)
+    }
+
     /// Runs `give_up` for the session with this lease, in a turn of `user`. `None`: too many wait already.
     /// If a large session ends, the turn includes a pause, as after the expiry of a large lease.
     pub(crate) async fn give_up_in_turn<F: Future>(

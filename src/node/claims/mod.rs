@@ -200,7 +200,7 @@ impl Locks<'_> {
         let given_back = tokio::spawn(async move {
             let give_up = GiveUp { record, token: Some(token), extent: GiveUpExtent::Whole };
             let run = || async {
-                member.plain().run(Identity::cluster(), give_up).await?;
+                member.give_up_for(&identity, lease, give_up).await?;
                 member.forget_request(&identity, executed).await
             };
             member

@@ -33,11 +33,8 @@ impl Elections<'_> {
     /// Dropping the future gives up a candidacy that it made.
     pub async fn nominate(self, identity: Identity, nominate: Nominate, wait: Duration) -> Result<ClaimOutcome, Error> {
         let (prefix, deadline) = (nominate.prefix.clone(), Instant::now() + wait);
-        let gives_back = GiveBack {
-            user: identity.tenant().to_owned(),
-            records: candidates(&prefix),
-            extent: GiveUpExtent::IfUnseen,
-        };
+        let gives_back =
+            GiveBack { identity: identity.clone(), records: candidates(&prefix), extent: GiveUpExtent::IfUnseen };
         // From before the proposal, because the client can lose its rights before it gets the outcome.
         let auth = self.handle.auth().if_enabled();
         let (revision, outcome, place) =
@@ -109,7 +106,7 @@ impl Elections<'_> {
                 let member = self.handle.plain();
                 let ended = tokio::spawn(async move {
                     let run = || async {
-                        member.run(Identity::cluster(), give_up).await?;
+                        member.give_up_for(&identity, lease, give_up).await?;
                         // The candidate can have become the leader meanwhile.
                         member.run(Identity::cluster(), fill).await.map(drop)
                     };

@@ -16,6 +16,7 @@ use tokio::time::{Instant, timeout};
 use watch::{ReaderId, Selection, WatchMessage, WatchRequest, WatchStream};
 
 use crate::coordination::client_wait::wait_for_clients;
+use crate::coordination::large_values::SHARED_BYTES_MIN;
 use crate::error::{Error, Unavailable};
 use crate::followed_keys::KEY_BYTES;
 use crate::handle::{Handle, KEYS_AT_ONCE};
@@ -103,7 +104,10 @@ impl Keys {
         let before = match event.kind {
             EventKind::Put => {
                 self.bytes += bytes_of(&event.kv);
-                self.by_name.insert(event.kv.key.clone(), event.kv.clone())
+                // Copies, because an event can share the memory of a large message, and the map keeps its first key for ever.
+                let (key, value) = (Bytes::copy_from_slice(&event.kv.key), &event.kv.value);
+                let value = if value.len() < SHARED_BYTES_MIN { Bytes::copy_from_slice(value) } else { value.clone() };
+                self.by_name.insert(key.clone(), KeyValue { key, value, ..event.kv })
             }
             EventKind::Delete => self.by_name.remove(&event.kv.key),
         };
@@ -118,6 +122,11 @@ fn namespace_in(range: &KeyRange) -> &[u8] {
 
 fn bytes_of(kv: &KeyValue) -> usize {
     KEY_BYTES + kv.key.len() + kv.value.len()
+}
+
+/// The memory of a followed range. The follower and its watcher have its start and its end.
+fn bytes_of_range(range: &KeyRange) -> usize {
+    4 * range.start().len()
 }
 
 impl Handle {
@@ -208,7 +217,7 @@ impl Handle {
         };
         let mut memory = followed.reservation(caller.tenant(), namespace_in(&range));
         // A user above the limit is refused before the work of the read.
-        memory.grow(0).map_err(too_many_keys)?;
+        memory.grow(bytes_of_range(&range)).map_err(too_many_keys)?;
         let mut keys =
             self.read_keys(caller, RangeRequest::new(range.clone()).at(since.unwrap_or(Revision::ZERO))).await?;
         keys.revision = since.unwrap_or(keys.revision);
@@ -238,7 +247,7 @@ impl KeyFollower {
         let namespace = namespace_in(&self.range);
         let account = format!("/{}/", String::from_utf8_lossy(namespace));
         let mut memory = self.handle.inner().followed_keys.reservation(&account, namespace);
-        memory.grow(self.keys.bytes).map_err(too_many_keys)?;
+        memory.grow(bytes_of_range(&self.range) + self.keys.bytes).map_err(too_many_keys)?;
         if let Some(stream) = &self.stream {
             stream.set_reader(ReaderId::of_user(&account));
         }

@@ -146,3 +146,12 @@ async fn requests_that_wait_together_share_the_keys_and_their_summaries() {
     }
     node.stop().await.unwrap();
 }
+
+#[test]
+fn followed_keys_do_not_keep_the_message_of_an_event() {
+    let message = Bytes::from(b"key and value".to_vec());
+    let kv = KeyValue { key: message.slice(..3), value: message.slice(8..), ..KeyValue::default() };
+    let mut keys = Keys { by_name: BTreeMap::new(), revision: Revision::ZERO, bytes: 0 };
+    keys.follow(&Event { kind: EventKind::Put, kv, previous: None });
+    assert!(message.is_unique() && keys.get(b"key").unwrap().value == "value");
+}

@@ -11,7 +11,7 @@ use model::KeyValue;
 use crate::weak_map::WeakMap;
 
 /// Size in bytes from which a value is shared. A request counts with more than this in the memory of its user.
-const SHARED_BYTES_MIN: usize = 16 * 1024;
+pub(super) const SHARED_BYTES_MIN: usize = 16 * 1024;
 
 /// The large value of each key that requests have read last, as long as one of them keeps it.
 #[derive(Debug, Default)]

@@ -126,11 +126,8 @@ impl Barriers<'_> {
         let waiters = Bytes::from([&prefix[..], b"waiters/"].concat());
         let ready = Bytes::from([&prefix[..], b"ready"].concat());
         // No party returns to a round that is ready, and the round may be ready because of this party.
-        let gives_back = GiveBack {
-            user: identity.tenant().to_owned(),
-            records: waiters.clone(),
-            extent: GiveUpExtent::IfUncounted(ready),
-        };
+        let gives_back =
+            GiveBack { identity: identity.clone(), records: waiters.clone(), extent: GiveUpExtent::IfUncounted(ready) };
         let (revision, outcome, place) = self.take_place(identity.clone(), gives_back, enter).await?;
         let EnterOutcome::Entering { mut party, is_new, generation, present } = outcome else {
             return Ok((revision, place.keep(WaitOutcome::Decided(outcome))));
@@ -215,7 +212,7 @@ impl Barriers<'_> {
         let prefix = arrive.prefix.clone();
         let parties = Bytes::from([&prefix[..], b"parties/"].concat());
         let gives_back =
-            GiveBack { user: identity.tenant().to_owned(), records: parties.clone(), extent: GiveUpExtent::IfUnseen };
+            GiveBack { identity: identity.clone(), records: parties.clone(), extent: GiveUpExtent::IfUnseen };
         let (revision, outcome, place) = self.take_place(identity.clone(), gives_back, arrive).await?;
         let ArriveOutcome::Waiting { mut party, is_new, generation, arrived } = outcome else {
             return Ok((revision, place.keep(WaitOutcome::Decided(outcome))));

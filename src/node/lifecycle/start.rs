@@ -210,6 +210,7 @@ fn spawn_services(
         give_ups: GiveUps::default(),
         session_streams: OpenStreams::default(),
         long_reads: LongRequests::reads(),
+        user_reads: LongRequests::reads_of_users(std::thread::available_parallelism().map_or(1, usize::from)),
         large_reads: LongRequests::large_reads(),
         life_calls: KeyedSemaphore::new(crate::leases::LIFE_CALLS_MAX),
         user_writes: KeyedSemaphore::new(crate::request_size::USER_PLACES as usize),

@@ -20,6 +20,7 @@ use crate::apply::recipe_ledger::BatchLedger;
 use crate::apply::write_batch::{Granted, WriteBatch, Written};
 use crate::apply::{expiry, txn};
 use crate::budget::{Budget, COMMAND_COST_MAX};
+use crate::copies::detach_from_entry;
 use crate::facts::alarm::{self, Alarms};
 use crate::facts::lease::refuse_forgery;
 use crate::facts::permission::{Caller, permit};
@@ -69,6 +70,7 @@ impl Machine {
         log_id: LogId,
         encoded: Bytes,
     ) -> Result<Result<Outcome, Rejection>, Fault> {
+        group.entry_bytes = encoded.len();
         let proposal =
             Proposal::decode(encoded).map_err(|error| Fault::MalformedEntry { log_id, reason: error.to_string() })?;
         let budget = Budget::limited(0);
@@ -325,10 +327,11 @@ impl Machine {
     }
 
     /// Applies events in one new revision.
-    fn commit(&mut self, group: &mut Group, events: Vec<Event>) {
+    fn commit(&mut self, group: &mut Group, mut events: Vec<Event>) {
         if events.is_empty() {
             return;
         }
+        detach_from_entry(&mut events, group.entry_bytes);
         let change = Change { revision: self.head.revision.next(), events: events.into() };
         if !self.shared.tenants.read().is_empty() {
             let mut tenants = self.shared.tenants.write();

@@ -36,8 +36,11 @@ pub fn check_forwarded(encoded: &Bytes) -> Result<(), ForwardError> {
         _ => None,
     };
     let is_a_followers = match command {
-        // Gives up a place whose client never learned of it or has lost the right to it, and chooses the next leader.
-        Command::Recipe(_) => matches!(recipe, Some(recipes::Command::GiveUp(_) | recipes::Command::FillVacancy(_))),
+        // Gives up a place whose client never learned of it or has lost the right to it, chooses the next leader, or deletes a stored answer.
+        Command::Recipe(_) => matches!(
+            recipe,
+            Some(recipes::Command::TakeBack(_) | recipes::Command::GiveUp(_) | recipes::Command::FillVacancy(_))
+        ),
         // A stream that has closed ends its session at once or soon; a disk is full; a user's password was right; an
         // operator removes a member.
         Command::LeaseExpire { .. }

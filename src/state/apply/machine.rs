@@ -76,6 +76,8 @@ pub(super) struct Group {
     pub(super) checks_cost: usize,
     /// Whether the present command [has a turn](model::Proposal::has_turn).
     pub(super) has_turn: bool,
+    /// Size of the present command's entry in bytes.
+    pub(super) entry_bytes: usize,
     pub(super) changes: Vec<Change>,
     pub(super) leases: Vec<LeaseChange>,
     pub(super) auth: Vec<AuthChange>,
@@ -217,8 +219,16 @@ impl Machine {
         let mut view = ReadView::at(&self.shared, self.head.revision);
         view.compact_revision = self.head.compact_revision;
         let changes = Vec::with_capacity(entries.len());
-        let mut group =
-            Group { view, now_ms: 0, checks_cost: 0, has_turn: false, changes, leases: Vec::new(), auth: Vec::new() };
+        let mut group = Group {
+            view,
+            now_ms: 0,
+            checks_cost: 0,
+            has_turn: false,
+            entry_bytes: 0,
+            changes,
+            leases: Vec::new(),
+            auth: Vec::new(),
+        };
         let mut replies = Vec::with_capacity(entries.len());
         for Entry { log_id, payload } in entries {
             self.check_order(log_id)?;

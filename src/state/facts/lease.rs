@@ -45,6 +45,14 @@ pub struct LeaseInfo {
     pub is_chosen: bool,
 }
 
+impl LeaseInfo {
+    /// Whether an existing user or a subject other than `client` owns the lease.
+    #[must_use]
+    pub fn is_of_another(&self, client: &Identity) -> bool {
+        !self.owner.is_empty() && self.owner != DELETED_USER && !client.owns(&self.owner)
+    }
+}
+
 #[derive(Debug, Default)]
 struct Lease {
     ttl: i64,

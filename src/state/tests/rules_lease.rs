@@ -7,7 +7,10 @@ use model::{
 };
 use proptest::collection::{btree_set, vec};
 use proptest::prelude::*;
-use recipes::{ClaimOutcome, ClaimStatus, Enqueue, InUse, OpenSession, PutExpiring, Release, Session, contender_key};
+use recipes::{
+    ClaimOutcome, ClaimStatus, Enqueue, GiveUp, GiveUpExtent, InUse, OpenSession, PutExpiring, Release, Session,
+    TakeBack, contender_key,
+};
 
 use super::rig::{Rig, bytes, delete, delete_request, grant, lock, log_id, put, put_leased, put_request, revoke, txn};
 use crate::{Entry, LeaseInfo, Outcome, Payload};
@@ -315,4 +318,21 @@ fn one_command_ends_few_leases_with_many_keys() {
     rig.ok(delete("own1", ""));
     rig.ok(delete("own", "owo"));
     assert_eq!(rig.reader().leases(), []);
+}
+
+#[test]
+fn a_member_takes_back_no_key_of_another_lease_and_ends_no_foreign_lease() {
+    let (mut rig, key, own) = (Rig::in_memory(), bytes("/ns/jobs/1"), LeaseId::new(2));
+    let lease = OpenSession { lease: own, ttl: 10, record: None };
+    let put = PutExpiring { key: key.clone(), value: "v".into(), lease, expect: Vec::new() };
+    rig.ok(Command::Recipe(recipes::Command::from(put).encode()));
+    let mut lives_after = |lease, may_end_lease| {
+        let give_up = GiveUp { record: key.clone(), token: None, extent: GiveUpExtent::Whole };
+        let take_back = recipes::Command::from(TakeBack { give_up, lease, may_end_lease });
+        rig.reply_to(Identity::cluster(), Command::Recipe(take_back.encode())).result.unwrap();
+        rig.reader().has_lease(own)
+    };
+    assert!(lives_after(LeaseId::new(1), true), "the key is only named after this lease");
+    assert!(lives_after(own, false));
+    assert!(!lives_after(own, true));
 }

@@ -7,11 +7,11 @@ use model::{
 };
 use recipes::Guard;
 
-use super::rig::{Rig, bytes, compact, delete, delete_request, grant, put_leased, put_request, read, span, txn};
+use super::rig::{Rig, bytes, compact, delete, delete_request, entry, grant, put_leased, put_request, read, span, txn};
 use crate::apply::write_batch::WriteBatch;
 use crate::layers::ReadView;
 use crate::read::range::{self, Keys, ReadBounds};
-use crate::{Outcome, ReadError};
+use crate::{Outcome, Payload, ReadError};
 
 fn run(rig: &mut Rig, txn: TxnRequest) -> TxnResponse {
     match rig.ok(Command::Txn(txn.clone())) {
@@ -396,4 +396,15 @@ fn a_bounded_count_gives_up_at_large_values() {
     rig.put("a1", &"x".repeat(100_000));
     let count = RangeRequest { count_only: true, ..read("a", "b") };
     assert_eq!(rig.reader().range_within(&count, 10).unwrap(), None);
+}
+
+#[test]
+fn a_small_write_does_not_keep_the_memory_of_its_large_entry() {
+    let failure = vec![Op::Put(put_request("padding", &"p".repeat(5000)))];
+    let padded = entry(0, Command::Txn(TxnRequest { failure, ..txn(vec![Op::Put(put_request("k", "v"))]) }));
+    let Payload::Command(encoded) = padded.payload.clone() else { unreachable!() };
+    let mut rig = Rig::in_memory();
+    let applied = rig.machine().apply(vec![padded]).unwrap();
+    assert_eq!(applied.batch.changes[0].events[0].kv.value, "v");
+    assert!(encoded.is_unique());
 }

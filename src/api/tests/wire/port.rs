@@ -208,6 +208,11 @@ async fn an_endless_list_of_headers_is_refused_and_the_connection_lives() {
     let long = "x".repeat(20_000);
     request.metadata_mut().insert("long", MetadataValue::try_from(long).expect("a value"));
     kv.put(request).await.expect_err("too long headers");
+    let mut request = Request::new(put("k", "v"));
+    for _ in 0..100 {
+        request.metadata_mut().append("x", MetadataValue::from_static(""));
+    }
+    kv.put(request).await.expect_err("too many headers");
     kv.put(put("k", "v")).await.expect("a put");
     member.stop().await;
 }
