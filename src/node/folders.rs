@@ -82,11 +82,11 @@ impl Handle {
         identity: &Identity,
         request: FolderRequest,
         looks_max: usize,
-        wanted: impl Fn(&Entry) -> bool + Send + 'static,
+        wanted: impl Fn(&Entry) -> bool + Send + Sync + 'static,
     ) -> Result<Folder, Error> {
         let all = RangeRequest::new(KeyRange::prefix(request.prefix.clone())).at(request.revision);
         let all = RangeRequest { serializable: request.serializable, ..all };
-        self.read_part(identity, &all, move |reader| read(reader, &request, looks_max, wanted)).await
+        self.read_part(identity, &all, move |reader| read(reader, &request, looks_max, &wanted)).await
     }
 
     /// Reads the first keys of a range in byte order: at most `limit` of the request, and about 4 MiB. The request must not sort or filter.
@@ -118,7 +118,7 @@ impl Handle {
         &self,
         identity: &Identity,
         all: &RangeRequest,
-        read: impl FnOnce(&Reader) -> Result<T, ReadError> + Send + 'static,
+        read: impl Fn(&Reader) -> Result<T, ReadError> + Send + Sync + 'static,
     ) -> Result<T, Error> {
         if !all.serializable {
             self.confirm_reads().await?;

@@ -30,7 +30,7 @@ use crate::followed_keys::FollowedKeys;
 use crate::keyed_semaphore::KeyedSemaphore;
 use crate::leases::keeper::KeeperHandle;
 use crate::leases::session_streams::OpenStreams;
-use crate::long_requests::{LongRequests, WokenWrites};
+use crate::long_requests::{HeldPermit, LongRequests, UserReads, WokenWrites};
 use crate::maintenance::corruption::Comparison;
 use crate::memory_budget::MemoryReservation;
 use crate::metrics::Metrics;
@@ -101,7 +101,7 @@ pub(crate) struct Inner {
     pub(crate) give_ups: GiveUps,
     pub(crate) session_streams: OpenStreams,
     pub(crate) long_reads: LongRequests,
-    pub(crate) user_reads: LongRequests,
+    pub(crate) user_reads: UserReads,
     pub(crate) large_reads: LongRequests,
     /// The [places](request_size::USER_PLACES) of each tenant among the writes under way.
     pub(crate) user_writes: KeyedSemaphore,
@@ -315,6 +315,7 @@ impl Handle {
         if let Some(txn) = past {
             response = self
                 .read_aside(&identity, move |reader| {
+                    let mut response = response.clone();
                     reader.answer_past(&txn, &mut response)?;
                     Ok(response)
                 })
@@ -373,7 +374,7 @@ impl Handle {
             timeout(self.inner.config.request_timeout(), self.inner.large_reads.acquire(identity.tenant())).await;
         let turn = turn.map_err(|_elapsed| Unavailable::TooManyRequests)??;
         let read = move |reader: &Reader| {
-            let _turn = turn;
+            let _turn = &turn;
             reader.range_up_to(&range, ANSWER_BYTES_MAX)
         };
         self.read_aside(&identity, read).await
@@ -540,19 +541,38 @@ impl Handle {
         })
     }
 
-    /// Runs a long read, which delays only other long reads. Dropping the future ends it.
+    /// Runs a long read, which delays only other long reads. It may [run twice](UserReads::run). Dropping the future ends it.
     pub(crate) async fn read_aside<T: Send + 'static>(
+        &self,
+        identity: &Identity,
+        read: impl Fn(&Reader) -> Result<T, ReadError> + Send + Sync + 'static,
+    ) -> Result<T, Error> {
+        if self.is_root(identity) {
+            return self.read_on_thread(identity, read).await;
+        }
+        let (handle, identity, read) = (self.clone(), identity.clone(), Arc::new(read));
+        in_own_task(Box::pin(async move {
+            let attempt = |permit: HeldPermit| {
+                let read = Arc::clone(&read);
+                handle.read_on_thread(&identity, move |reader| read(reader).inspect(|_| drop(permit)))
+            };
+            handle.inner.user_reads.run(identity.tenant(), attempt).await
+        }))
+        .await
+    }
+
+    /// Runs a read on a thread for blocking work. Dropping the future ends it.
+    pub(crate) async fn read_on_thread<T: Send + 'static>(
         &self,
         identity: &Identity,
         read: impl FnOnce(&Reader) -> Result<T, ReadError> + Send + 'static,
     ) -> Result<T, Error> {
         let (inner, user) = (Arc::clone(&self.inner), identity.tenant().to_owned());
-        let ((reader, _caller), is_root) = (self.context().reader.for_caller(), self.is_root(identity));
+        let (reader, _caller) = self.context().reader.for_caller();
         in_own_task(Box::pin(async move {
-            let of_users = if is_root { None } else { Some(inner.user_reads.acquire(&user).await?) };
-            let permits = (of_users, inner.long_reads.acquire(&user).await?);
+            let permit = inner.long_reads.acquire(&user).await?;
             let read = move || {
-                let _permits = permits;
+                let _permit = permit;
                 read(&reader)
             };
             let answer = inner.context.execution.blocking(read).await;

@@ -6,15 +6,18 @@
 //! The state machine executes one command after the other. While it reads or deletes very many keys, all other writes wait. So a user has only one
 //! such command in progress, and the members execute the writes of others in between.
 
+use std::pin::pin;
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 
 use model::KeyRange;
+use parking_lot::Mutex;
 use state::Reader;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 
-use crate::error::Unavailable;
+use crate::error::{Error, Unavailable};
 use crate::keyed_semaphore::KeyedSemaphore;
 use crate::request_size::{GARBAGE_MAX, is_obstructed};
 
@@ -23,6 +26,9 @@ const READS_MAX: usize = 10;
 
 /// Maximum number of concurrent long reads of one user.
 const OF_USER_MAX: usize = 8;
+
+/// Time after which a read of a user other than root is [slow](UserReads).
+const QUICK_READ: Duration = Duration::from_millis(250);
 
 /// Maximum number of concurrent long writes.
 const WRITES_MAX: usize = 2;
@@ -58,13 +64,6 @@ impl LongRequests {
         Self { all: Arc::new(Semaphore::new(READS_MAX)), users: KeyedSemaphore::new(OF_USER_MAX) }
     }
 
-    /// A further limit for the reads of users other than root. A read keeps a processor busy, and more reads than `processors` would slow down the
-    /// state machine.
-    pub(crate) fn reads_of_users(processors: usize) -> Self {
-        let (all, of_user) = (processors.max(2), (processors / 2).max(1));
-        Self { all: Arc::new(Semaphore::new(all)), users: KeyedSemaphore::new(of_user) }
-    }
-
     /// For reads whose answers take much memory.
     pub(crate) fn large_reads() -> Self {
         Self { all: Arc::new(Semaphore::new(LARGE_READS_MAX)), users: KeyedSemaphore::new(1) }
@@ -92,6 +91,48 @@ impl LongRequests {
         Ok(LongRequestPermit { _own: own, _of_all: of_all })
     }
 }
+
+/// Further permits for the long reads of users other than root. A read keeps a processor busy, and too many of them would slow down the state
+/// machine.
+#[derive(Debug)]
+pub(crate) struct UserReads {
+    /// For the first [`QUICK_READ`] of a read.
+    quick: LongRequests,
+    /// For the rest. Such reads can take minutes, and quick ones must not wait for them.
+    slow: LongRequests,
+}
+
+impl UserReads {
+    pub(crate) fn new(processors: usize) -> Self {
+        // The slow reads leave some of all permits for quick ones.
+        let all = processors.clamp(2, READS_MAX - 2);
+        let permits = || LongRequests { all: Arc::new(Semaphore::new(all)), users: KeyedSemaphore::new(all / 2) };
+        Self { quick: permits(), slow: permits() }
+    }
+
+    /// Runs a read of `user`. If it turns out slow while no permit for that is free, it ends, waits for a permit, and begins again.
+    pub(crate) async fn run<T, F: Future<Output = Result<T, Error>>>(
+        &self,
+        user: &str,
+        read: impl Fn(HeldPermit) -> F,
+    ) -> Result<T, Error> {
+        let held = Arc::new(Mutex::new(Some(self.quick.acquire(user).await?)));
+        let mut reading = Box::pin(read(Arc::clone(&held)));
+        if let Ok(answer) = tokio::time::timeout(QUICK_READ, &mut reading).await {
+            return answer;
+        }
+        let mut slow = pin!(self.slow.acquire(user));
+        if let Poll::Ready(slow) = futures::poll!(&mut slow) {
+            *held.lock() = Some(slow?);
+            return reading.await;
+        }
+        drop((reading, held));
+        read(Arc::new(Mutex::new(Some(slow.await?)))).await
+    }
+}
+
+/// The permit of a user's read. The thread of the read keeps it until the read has ended.
+pub(crate) type HeldPermit = Arc<Mutex<Option<LongRequestPermit>>>;
 
 /// Waits until the store has flushed the earlier long writes, and has removed their garbage. Otherwise, all writes would wait for the flush, and
 /// for the scans of the garbage.
@@ -172,7 +213,7 @@ mod tests {
             let begin = |number: usize| {
                 let (end, ended) = oneshot::channel::<()>();
                 let (handle, user) = (node.handle(), Identity::of_user(number.to_string(), 1));
-                let read = async move { handle.read_aside(&user, |_| Ok(ended.blocking_recv().is_err())).await };
+                let read = async move { handle.read_on_thread(&user, |_| Ok(ended.blocking_recv().is_err())).await };
                 (end, tokio::spawn(read))
             };
             let reads: Vec<_> = (0..2 * READS_MAX).map(begin).collect();
@@ -218,7 +259,7 @@ mod tests {
         let all = &handle.inner().long_reads.all;
         let count = u32::try_from(READS_MAX).unwrap();
         let taken = all.acquire_many(count).await.unwrap();
-        let mut unpolled = Box::pin(handle.read_aside(&identity, |_| Ok(())));
+        let mut unpolled = Box::pin(handle.read_on_thread(&identity, |_| Ok(())));
         assert!((&mut unpolled).now_or_never().is_none());
         yield_now().await;
         drop(taken);
@@ -242,7 +283,7 @@ mod tests {
             Ok(())
         };
         let handle = node.handle();
-        let caller = tokio::spawn(async move { handle.read_aside(&Identity::default(), read).await });
+        let caller = tokio::spawn(async move { handle.read_on_thread(&Identity::default(), read).await });
         assert!(begun.await.unwrap());
         caller.abort();
         assert!(caller.await.unwrap_err().is_cancelled());
@@ -314,20 +355,35 @@ mod tests {
         node.stop().await.unwrap();
     }
 
+    #[tokio::test(start_paused = true)]
+    async fn quick_reads_pass_slow_ones_and_a_user_has_few_of_these() {
+        let (reads, running) = (UserReads::new(2), Arc::new(()));
+        let slow = |user| {
+            Box::pin(reads.run(user, |permit| {
+                let kept = (permit, Arc::clone(&running));
+                async move {
+                    let _kept = kept;
+                    std::future::pending::<Result<(), Error>>().await
+                }
+            }))
+        };
+        let mut all = futures::future::join_all(["a", "a", "a", "b", "b", "c"].map(slow));
+        assert!(timeout(10 * QUICK_READ, &mut all).await.is_err());
+        assert_eq!(Arc::strong_count(&running) - 1, 2);
+        assert_eq!(reads.run("a", |_| async { Ok(7) }).now_or_never(), Some(Ok(7)));
+    }
+
     #[tokio::test]
-    async fn the_long_reads_of_a_user_get_half_of_the_processors() {
-        for (processors, expected) in [(1, [1, 1, 0]), (2, [1, 1, 0]), (7, [3, 3, 1])] {
-            let reads = LongRequests::reads_of_users(processors);
-            let begin_all = |user| std::iter::from_fn(|| reads.acquire(user).now_or_never()).collect::<Vec<_>>();
-            assert_eq!(["a", "b", "c"].map(begin_all).each_ref().map(Vec::len), expected);
-        }
+    async fn only_users_need_further_permits_for_long_reads() {
         let directory = tempfile::tempdir().unwrap();
         let node = testing::start(directory.path().join("a")).await;
         let handle = node.handle();
         let eve = testing::enable_auth(&handle).await;
-        let all = Arc::clone(&handle.inner().user_reads.all);
-        let free = all.available_permits();
-        assert_eq!(handle.read_aside(&eve, move |_| Ok(all.available_permits())).await.unwrap(), free - 1);
+        let UserReads { quick, slow } = &handle.inner().user_reads;
+        let all = [quick, slow].map(|reads| Arc::clone(&reads.all));
+        let free = move |_: &Reader| Ok(all.iter().map(|all| all.available_permits()).sum::<usize>());
+        let for_root = handle.read_aside(&Identity::cluster(), free.clone()).await.unwrap();
+        assert!(handle.read_aside(&eve, free).await.unwrap() < for_root);
         drop(handle);
         node.stop().await.unwrap();
     }

@@ -324,10 +324,11 @@ const BOUNDS: &[(&str, &str, &[&str])] = &[
         "src/node/long_requests.rs",
         &["WRITES_MAX: usize = 2;", "KeyedSemaphore::new(1)"],
     ),
+    ("such reads of users other than root", "src/node/long_requests.rs", &["processors.clamp(2, READS_MAX - 2)"]),
     (
         "reads of more than 500 keys, or 256 KB, at a time | 10, and 8 of one user",
         "src/node/long_requests.rs",
-        &["READS_MAX: usize = 10;", "OF_USER_MAX: usize = 8;", "(processors.max(2), (processors / 2).max(1))"],
+        &["READS_MAX: usize = 10;", "OF_USER_MAX: usize = 8;", "QUICK_READ: Duration = Duration::from_millis(250);"],
     ),
     (
         "writes under way, of all clients | 5,000, and 64 MiB; a fifth more",

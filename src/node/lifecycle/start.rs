@@ -33,7 +33,7 @@ use crate::lifecycle::force_new_cluster::force_new_cluster;
 use crate::lifecycle::node::Node;
 use crate::lifecycle::peer_port::{PeerPort, is_open_to_strangers};
 use crate::lifecycle::{announcement, log_dir};
-use crate::long_requests::{LongRequests, WokenWrites};
+use crate::long_requests::{LongRequests, UserReads, WokenWrites};
 use crate::maintenance::{self, corruption, store_health};
 use crate::metrics::Metrics;
 use crate::proposer::Proposer;
@@ -210,7 +210,7 @@ fn spawn_services(
         give_ups: GiveUps::default(),
         session_streams: OpenStreams::default(),
         long_reads: LongRequests::reads(),
-        user_reads: LongRequests::reads_of_users(std::thread::available_parallelism().map_or(1, usize::from)),
+        user_reads: UserReads::new(std::thread::available_parallelism().map_or(1, usize::from)),
         large_reads: LongRequests::large_reads(),
         life_calls: KeyedSemaphore::new(crate::leases::LIFE_CALLS_MAX),
         user_writes: KeyedSemaphore::new(crate::request_size::USER_PLACES as usize),

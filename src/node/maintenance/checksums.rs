@@ -15,7 +15,7 @@ impl Maintenance<'_> {
     /// [`model::Rejection::Compacted`], [`model::Rejection::FutureRevision`]; see [`Error`].
     pub async fn hash_kv(self, revision: Revision) -> Result<state::HashKv, Error> {
         let begun = Instant::now();
-        let hash = self.handle.read_aside(&Identity::cluster(), move |reader| reader.hash_kv(revision)).await?;
+        let hash = self.handle.read_on_thread(&Identity::cluster(), move |reader| reader.hash_kv(revision)).await?;
         self.handle.context().metrics.hashes.observe(begun.elapsed());
         Ok(hash)
     }
@@ -28,7 +28,7 @@ impl Maintenance<'_> {
     /// See [`Error`].
     pub async fn hash(self) -> Result<u32, Error> {
         let begun = Instant::now();
-        let hash = self.handle.read_aside(&Identity::cluster(), |reader| Ok(reader.hash()?)).await?;
+        let hash = self.handle.read_on_thread(&Identity::cluster(), |reader| Ok(reader.hash()?)).await?;
         self.handle.context().metrics.whole_hashes.observe(begun.elapsed());
         Ok(hash)
     }

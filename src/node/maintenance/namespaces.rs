@@ -44,7 +44,7 @@ impl Namespaces<'_> {
         self.handle.confirm_reads().await?;
         self.handle.auth().permit_root(identity)?;
         let revision = if revision > Revision::ZERO { revision } else { self.handle.revision() };
-        self.handle.read_aside(identity, move |reader| names(reader, revision, &after, limit)).await
+        self.handle.read_on_thread(identity, move |reader| names(reader, revision, &after, limit)).await
     }
 
     /// Sets or removes the quota of a namespace. Before its first quota applies, all its keys are counted. Writes wait for that: about a second

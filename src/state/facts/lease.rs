@@ -297,8 +297,9 @@ impl LeaseTable {
         if self.is_foreign(id, identity) { Err(Rejection::LeaseNotFound) } else { Ok(()) }
     }
 
-    /// Checks the events that attach or remove the record of a session. Only the owner of a lease can make it a session. A
-    /// session without its record cannot be renewed, so the removal needs the right to end the lease.
+    /// Checks the events that attach, rewrite or remove the record of a session. Only the owner of a lease can make it a session. A
+    /// session without its record cannot be renewed, and a rewritten record changes when the session ends. So another client needs the right to
+    /// end the lease for both.
     pub(crate) fn permit_records(
         &self,
         events: &[Event],
@@ -310,15 +311,17 @@ impl LeaseTable {
         let ended: BTreeSet<&LeaseId> = ended.iter().collect();
         for Event { kv, previous, .. } in events {
             let before = previous.as_ref().map_or(LeaseId::NONE, |previous| previous.lease);
+            let is_moved = before != kv.lease;
             let lease_with_record = |id: LeaseId| {
-                let is_moved = before != kv.lease && id.is_some() && is_session_record(&kv.key, id);
-                if is_moved && !ended.contains(&id) { self.leases.get(&id) } else { None }
+                let has_record = id.is_some() && is_session_record(&kv.key, id) && !ended.contains(&id);
+                if has_record { self.leases.get(&id) } else { None }
             };
-            if lease_with_record(kv.lease).is_some_and(|lease| !lease.owner.is_empty() && !identity.owns(&lease.owner))
-            {
+            let is_foreign = |lease: &Lease| !lease.owner.is_empty() && !identity.owns(&lease.owner);
+            if is_moved && lease_with_record(kv.lease).is_some_and(is_foreign) {
                 return Err(Rejection::PermissionDenied);
             }
-            lease_with_record(before).map_or(Ok(()), |lease| lease.permit(before, identity, rights, budget))?;
+            let changed = lease_with_record(before).filter(|lease| is_moved || is_foreign(lease));
+            changed.map_or(Ok(()), |lease| lease.permit(before, identity, rights, budget))?;
         }
         Ok(())
     }

@@ -458,7 +458,7 @@ fn deleting_the_own_key_of_a_lease_does_not_end_its_keys_in_other_namespaces() {
 }
 
 #[test]
-fn another_tenant_neither_adds_nor_removes_the_record_of_a_session() {
+fn another_tenant_does_not_add_rewrite_or_remove_the_record_of_a_session() {
     let mut rig = secured();
     let (owner, tenant) =
         (subject("o", &[Right::Read, Right::Write], "/"), subject("t", &[Right::Read, Right::Write], "/pay/"));
@@ -470,6 +470,9 @@ fn another_tenant_neither_adds_nor_removes_the_record_of_a_session() {
     for command in [delete("/pay/_sessions/1", ""), delete("/pay/", "/pay0"), put("/pay/_sessions/1", "")] {
         denied(&mut rig, &tenant, command);
     }
+    let rewrite = model::PutRequest { key: "/pay/_sessions/1".into(), ignore_lease: true, ..Default::default() };
+    denied(&mut rig, &tenant, Command::Put(rewrite.clone()));
+    ok(&mut rig, &owner, Command::Put(rewrite));
     ok(&mut rig, &owner, delete("/private/locks/job/1", ""));
     ok(&mut rig, &tenant, delete("/pay/", "/pay0"));
 }
