@@ -7,12 +7,12 @@
 //! Other clients may write anything there. Unreadable values count as empty.
 
 use bytes::Bytes;
-use model::KeyValue;
+use model::{KeyValue, namespace_of};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use crate::RecordBound;
 use crate::stored_json::number_after;
-use crate::{RecordBound, lists_keys};
 
 /// Maximum number of places of one claim.
 pub const PLACES_MAX: usize = 64;
@@ -112,6 +112,14 @@ impl ClaimRecord {
     }
 }
 
+/// Whether a key is in a folder for separate records of claims. A release deletes the keys that such a record lists. So only the recipes of
+/// claims and root write it on a lease.
+#[must_use]
+pub fn lists_keys(key: &[u8]) -> bool {
+    namespace_of(key)
+        .is_some_and(|(_, rest)| rest.starts_with(b"_meta/rw-locks/") || rest.starts_with(b"_meta/lock-sets/"))
+}
+
 /// Number of permits that a claim with this value takes; one, unless it names a number.
 #[must_use]
 pub fn weight_of(value: &[u8]) -> u32 {
@@ -156,6 +164,14 @@ mod tests {
         }
         let padded = [PERMITS, &[b'0'; 100][..], &b"7}"[..]].concat();
         assert_eq!(weight_of(&padded), 1, "a long number is not read to its end");
+    }
+
+    #[test]
+    fn only_lock_sets_and_read_write_locks_have_separate_records() {
+        use crate::ResourceKind;
+        let is_separate = |kind: &ResourceKind| lists_keys(format!("/a/_meta/{}/x/1", kind.folder()).as_bytes());
+        let kinds: Vec<_> = ResourceKind::ALL.into_iter().filter(is_separate).collect();
+        assert_eq!(kinds, [ResourceKind::LockSets, ResourceKind::RwLocks]);
     }
 
     #[test]

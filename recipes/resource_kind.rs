@@ -100,12 +100,6 @@ impl ResourceKind {
         !is_timer && self.name_in(key).map_or_else(|| !is_plain && !is_managed(key), |name| name.contains(&b'/'))
     }
 
-    /// Whether a key is in the folder for the metadata of this kind.
-    fn has_metadata_at(self, key: &[u8]) -> bool {
-        let rest = namespace_of(key).and_then(|(_, rest)| rest.strip_prefix(b"_meta/"));
-        rest.and_then(|rest| rest.strip_prefix(self.folder().as_bytes())).is_some_and(|rest| rest.starts_with(b"/"))
-    }
-
     /// The rest of a key in the folder of this kind.
     pub(crate) fn name_in(self, key: &[u8]) -> Option<&[u8]> {
         namespace_of(key)?.1.strip_prefix(self.folder().as_bytes())?.strip_prefix(b"/")
@@ -118,13 +112,6 @@ impl ResourceKind {
         let meta = if matches!(self, Self::Semaphores | Self::LockSets) { "_meta/" } else { "" };
         (!namespace.is_verbatim()).then(|| format!("/{}/{meta}{}/", namespace.as_str(), self.folder()))
     }
-}
-
-/// Whether a key is in a folder for separate records of claims. A release deletes the keys that such a record lists. So only the recipes of
-/// claims and root write it on a lease.
-#[must_use]
-pub fn lists_keys(key: &[u8]) -> bool {
-    [ResourceKind::RwLocks, ResourceKind::LockSets].iter().any(|kind| kind.has_metadata_at(key))
 }
 
 /// Whether recipes manage the keys below the folder of this key. Clients that write such keys can give one lock to two holders.

@@ -324,7 +324,11 @@ const BOUNDS: &[(&str, &str, &[&str])] = &[
         "src/node/long_requests.rs",
         &["WRITES_MAX: usize = 2;", "KeyedSemaphore::new(1)"],
     ),
-    ("such reads of users other than root", "src/node/long_requests.rs", &["processors.clamp(2, READS_MAX - 2)"]),
+    (
+        "reads of more than 500 keys, or 256 KB, at a time, if their user is not root",
+        "src/node/long_requests.rs",
+        &["processors.clamp(2, READS_MAX - 2)"],
+    ),
     (
         "reads of more than 500 keys, or 256 KB, at a time | 10, and 8 of one user",
         "src/node/long_requests.rs",
