@@ -417,7 +417,7 @@ const BOUNDS: &[(&str, &str, &[&str])] = &[
     (
         "operations of a transaction with all nested ones, if its user is not root | 10 times",
         "src/node/request_size.rs",
-        &["STEPS_PER_OPERATION: usize = 10;", "RANGE_STEPS: usize = 8;"],
+        &["STEPS_PER_OPERATION: usize = 10;", "SEARCHES: Steps = Steps { wide_range: 8,"],
     ),
     ("a new key, if its user is not root | 1,900", "src/state/apply/commands.rs", &["KEY_BYTES_MAX: usize = 1900;"]),
     ("logins that wait", "src/node/auth/passwords.rs", &["WAITING_MAX: usize = 500;"]),

@@ -69,7 +69,7 @@ async fn json_inside_of_strings_does_not_overflow_the_stack() {
     let (_folder, data) = fresh();
     let server = Server::start(&data, &[]);
     let answer = request(&server.url, "POST", "/v1/configs/a/b/ofrep/v1/evaluate/flags", "", &context).await.unwrap();
-    assert_eq!(answer.status, 404, "{}", answer.body);
+    assert_eq!(answer.status, 200, "{}", answer.body);
     let plain: serde_json::Value = serde_json::from_str(r#"{"$serde_json::private::RawValue":"1"}"#).unwrap();
     assert!(plain.is_object());
 }
