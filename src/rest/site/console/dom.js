@@ -26,6 +26,7 @@ export function render(parent, kids) {
 }
 
 function patch(parent, kids) {
+  if (parent.props?.role === 'rowgroup') reuse(parent, kids);
   const keyed = keep(parent, kids);
   let at = parent.firstChild;
   for (const kid of kids) {
@@ -51,6 +52,13 @@ function patch(parent, kids) {
     at.remove();
     at = next;
   }
+}
+
+// Gives the new keys to the old rows if all keys are new, as after a jump of the scroll bar. The browser then keeps their styles.
+function reuse(parent, kids) {
+  const rows = [...parent.children], keys = kids.map(kid => kid.props.key);
+  if (parent.contains(document.activeElement) || rows.some(row => keys.includes(row.key))) return;
+  rows.slice(0, keys.length).forEach((row, at) => { row.key = keys[at]; });
 }
 
 // The nodes with keys that remain. Removes the others first, so that the nodes behind them need not move.

@@ -23,15 +23,16 @@ export function table({ id, rows, columns, address, selected, key = row => row.i
   const tall = height(), above = pane.top - pane.rows;
   const first = Math.max(0, Math.floor(above / tall) - ROWS_BEYOND);
   const last = Math.ceil((above + pane.height) / tall) + ROWS_BEYOND;
-  const current = sorted.findIndex(row => key(row) === selected);
+  const current = selected === undefined ? -1 : sorted.findIndex(row => key(row) === selected);
   const widths = shown.map(({ width }) => typeof width === 'number' ? `minmax(0, ${width}fr)` : width).join(' ');
   const row = (row, index) => {
     const at = first + index, isCurrent = at === current;
     const tabindex = at === Math.max(current, first) ? 0 : -1;
     const link = address && !row.gone && { href: address(row), 'data-at': at, 'aria-current': isCurrent, tabindex };
-    return h('div.row', { role: 'row', key: key(row), class: row.gone && 'gone', style: { top: `${at * tall}px` }, 'aria-rowindex': at + 2 },
+    const state = row.gone ? 'gone' : link && (isCurrent ? 'linked current' : 'linked');
+    return h('div.row', { role: 'row', key: key(row), class: state, style: { top: `${at * tall}px` }, 'aria-rowindex': at + 2 },
       shown.map((column, place) => h('span', { role: 'cell', class: column.end && 'end' },
-        link && !place ? h('a', link, column.cell(row)) : column.cell(row), isPhone() && place > 0 && !!column.sort?.(row) && h('small', column.head))));
+        link && !place ? h('a', link, cell(column, row)) : cell(column, row), isPhone() && place > 0 && !!column.sort?.(row) && h('small', column.head))));
   };
   return h('div.table', {
     key: id, role: 'table', class: isPhone() && 'phone', 'aria-label': id, 'aria-rowcount': sorted.length + 1, style: { '--cols': widths },
@@ -43,6 +44,9 @@ export function table({ id, rows, columns, address, selected, key = row => row.i
     onpointerleave: () => { pointing = undefined; draw(); },
   }, sorted.slice(first, last).map(row)));
 }
+
+// The content of a cell. Only a phone shows the second line in `small`.
+const cell = (column, row) => [column.cell(row)].flat(Infinity).filter(part => isPhone() || part?.tag !== 'small');
 
 // With `most`, the highest value comes first.
 function heading({ head, sort, end, most = false }) {
