@@ -202,8 +202,11 @@ impl TakeBack {
     pub(crate) fn apply<L: Ledger>(&self, ledger: &mut L) -> Result<GiveUpOutcome, L::Fault> {
         let record = ledger.get(&self.give_up.record)?.filter(|record| record.lease == self.lease);
         let Some(record) = record else { return Ok(GiveUpOutcome::NotHeld) };
-        if !self.may_end_lease && ledger.ends_with(self.lease, &record.key) {
-            return Ok(GiveUpOutcome::Stays { holds: ClaimRecord::of(&record).hold_count() });
+        if !self.may_end_lease {
+            let claim = ClaimRecord::of(&record);
+            if keys_of(&record, &claim, ledger)?.iter().any(|key| ledger.ends_with(self.lease, key)) {
+                return Ok(GiveUpOutcome::Stays { holds: claim.hold_count() });
+            }
         }
         self.give_up.apply(ledger)
     }

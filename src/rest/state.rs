@@ -7,10 +7,9 @@ use std::sync::Arc;
 
 use api::{AccessTokens, Draining, FencingKeys, Paces, Requests, UserRates};
 use bytes::Bytes;
-use model::{Identity, KeyRange, KeyValue, RangeRequest, RangeResponse, Revision};
+use model::{Identity, KeyRange, KeyValue, RangeRequest, RangeResponse, Revision, namespace_of};
 use node::{Error, Handle, KeyedSemaphore, MemoryReservation};
 use recipes::ResourceKind;
-use recipes::names::Namespace;
 use tokio::task::yield_now;
 
 use crate::config::counts_cache::CountsCache;
@@ -106,15 +105,16 @@ impl Rest {
         self.handle.locks().check_lines(caller, lines).map_err(Problem::of_claims)
     }
 
-    /// Counts the `bytes` that a stream keeps as keys that its user follows. A few bytes need no reservation, because the request counts for them.
+    /// Counts the `bytes` that a stream keeps, as followed keys of its user in the namespace of `key`. A few bytes need no reservation, because the request counts for them.
     pub(crate) fn count_kept(
         &self,
         caller: &Identity,
-        namespace: &Namespace,
+        key: &[u8],
         bytes: usize,
     ) -> Result<Option<MemoryReservation>, Error> {
+        let namespace = || String::from_utf8_lossy(namespace_of(key).unwrap_or_default().0);
         (bytes > UNCOUNTED_BYTES_MAX)
-            .then(|| self.handle.reserve_followed(caller.tenant(), namespace.as_str(), bytes))
+            .then(|| self.handle.reserve_followed(caller.tenant(), &namespace(), bytes))
             .transpose()
     }
 

@@ -16,7 +16,7 @@ pub(crate) const COST_MAX: usize = if cfg!(test) { 1_000 } else { 500_000 };
 /// estimate misses.
 pub(crate) const COMMAND_COST_MAX: usize = COST_MAX - COST_MAX / 5;
 
-/// Cost of each unit of a line's [weight](crate::DataSize::weight). The member reads the key, and also sorts it into the index.
+/// Cost of each unit of a line's weight. The member reads the key, and also sorts it into the index.
 pub(crate) const LINE_COST: usize = 2;
 
 /// Cost of each line in addition to that of its keys: it searches each table of the store. The largest lock set has 192 lines, and one

@@ -173,7 +173,8 @@ impl LocalContenders {
             }
             heaviest = heaviest.max(total);
         }
-        self.room = (USER_WEIGHT_MAX - heaviest).max(CHECKED_AFTER);
+        // The claims in these lines leave in steps, and the lines can grow meanwhile.
+        self.room = if excess.is_empty() { (USER_WEIGHT_MAX - heaviest).max(CHECKED_AFTER) } else { CHECKED_AFTER };
         excess
     }
 

@@ -15,6 +15,7 @@ pub(crate) mod give_ups;
 pub(crate) mod local_contenders;
 pub(crate) mod priority_elections;
 pub(crate) mod session_feed;
+mod step;
 pub(crate) mod waiters;
 
 use std::iter::once;
@@ -242,6 +243,10 @@ impl Locks<'_> {
         let places = thing.places(&ClaimRecord::read(&record.value));
         // A client can have written the record, and the waiters task reads its lines with all rights.
         places.iter().try_for_each(|place| self.permit_line(identity, place.line()))?;
+        // Only a client writes a separate record without a lease. It could write thousands of them for the same keys.
+        if record.lease == LeaseId::NONE && recipes::lists_keys(&record.key) {
+            return Ok(None);
+        }
         let Some(key) = places.first().map(|place| place.key(lease)) else { return Ok(None) };
         let mut token = record.create_revision;
         if key != record_key {

@@ -10,6 +10,8 @@
 //!
 //! The lines of one user have a limit. Beyond it, the task closes the channels of the user's claims in the heaviest lines.
 //!
+//! One change can decide or end a hundred thousand claims. The task handles the first ones at once, and leaves the others to its sweep.
+//!
 //! The task answers the requests of all users in their order, and may read long lines for each. So the queued requests of one user have a limit too.
 
 use std::collections::btree_map::Entry;
@@ -32,6 +34,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 
 use crate::claims::local_contenders::{FollowedClaim, LocalContenders};
 use crate::claims::session_feed::{SessionFeed, SessionFeeds};
+use crate::claims::step::{STEP_PLACES, Step};
 use crate::context::Context;
 use crate::error::{Error, Unavailable};
 use crate::handle::KEYS_AT_ONCE;
@@ -57,9 +60,6 @@ const NOTIFIED_AT_ONCE: usize = 16;
 
 /// Interval of notifications for claims further back, and of the removal of closed followers.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
-
-/// Number of places after which a sweep lets changes, requests and other tasks go first.
-const SWEPT_AT_ONCE: usize = 4096;
 
 /// Error of a wait that the task has ended, because its user follows too many contenders.
 pub(crate) const TOO_MANY_CONTENDERS: Error = Error::LimitReached("followed claims");
@@ -178,9 +178,11 @@ pub(crate) struct Waiters {
     /// The same claims, by the keys of their places.
     by_key: BTreeMap<Bytes, BTreeSet<Arc<FollowedClaim>>>,
     /// Prefixes with moves whose waiting claims the sweep has not yet added to `due`.
-    moved: Vec<Bytes>,
+    moved: BTreeSet<Bytes>,
     /// Claims that the sweep has yet to notify, as in `waiting`. A claim on several resources is here once.
     due: BTreeSet<Arc<FollowedClaim>>,
+    /// Claims that the sweep has yet to remove, and whether each is lost.
+    leaving: BTreeMap<Arc<FollowedClaim>, bool>,
     feeds: SessionFeeds,
     reader: Reader,
     metrics: Arc<Metrics>,
@@ -204,8 +206,9 @@ fn waiters(reader: Reader, metrics: Arc<Metrics>, facts: FactReceiver) -> (Waite
         contenders: LocalContenders::default(),
         waiters: BTreeMap::new(),
         by_key: BTreeMap::new(),
-        moved: Vec::new(),
+        moved: BTreeSet::new(),
         due: BTreeSet::new(),
+        leaving: BTreeMap::new(),
         feeds: SessionFeeds::default(),
         reader,
         metrics,
@@ -284,6 +287,10 @@ impl Waiters {
 
     fn register(&mut self, ClaimToWatch { claim, notify_on, .. }: ClaimToWatch) -> Result<ClaimWatch, Error> {
         let wants_moves = notify_on == NotifyOn::Moves;
+        self.remove_if_leaving(&claim);
+        if self.is_sweeping() && self.waiters.get(&claim).is_some_and(Waiter::is_queued) {
+            self.notify_one(&claim);
+        }
         if let Some(waiter) = self.waiters.get_mut(&claim) {
             waiter.notifies_moves |= wants_moves;
             let state = waiter.state.subscribe();
@@ -307,8 +314,10 @@ impl Waiters {
                 line.waiting.insert(Arc::clone(&claim));
             }
         }
-        self.waiters.insert(claim, Waiter { state: sender, since: Instant::now(), notifies_moves: wants_moves });
+        let waiter = Waiter { state: sender, since: Instant::now(), notifies_moves: wants_moves };
+        self.waiters.insert(Arc::clone(&claim), waiter);
         self.keep_limit();
+        self.remove_if_leaving(&claim);
         if watched.is_closed() { Err(TOO_MANY_CONTENDERS) } else { Ok(watched) }
     }
 
@@ -323,11 +332,7 @@ impl Waiters {
                 let mut lines = claim.places.iter().flat_map(Place::lines);
                 excess.get(&claim.user).is_some_and(|excess| lines.any(|line| excess.contains(&line)))
             };
-            let claims: Vec<_> = self.waiters.keys().filter(is_excess).cloned().collect();
-            for claim in claims {
-                self.forget(&claim);
-            }
-            self.contenders.remove_unwatched();
+            self.leave(self.waiters.keys().filter(is_excess).cloned().collect());
         });
     }
 
@@ -356,6 +361,7 @@ impl Waiters {
             return;
         }
         let (mut search, mut touched) = (PrefixSearch::new(Some(b'/')), BTreeSet::new());
+        let mut step = Step::default();
         for change in &batch.changes {
             for event in change.events.iter() {
                 self.contenders.follow(event, change.revision, &mut search, &mut touched);
@@ -364,14 +370,18 @@ impl Waiters {
                 {
                     let lost = claims.iter().filter(|claim| claim.token == gone.create_revision);
                     for claim in lost.cloned().collect::<Vec<_>>() {
-                        self.lose(&claim);
+                        if step.admit(&claim) {
+                            self.lose(&claim);
+                        } else {
+                            self.leaving.insert(claim, true);
+                        }
                     }
                 }
             }
         }
         let mut waiting_sets = BTreeSet::new();
         for prefix in touched {
-            self.notify_front(&prefix, &mut waiting_sets);
+            self.notify_front(&prefix, &mut waiting_sets, &mut step);
             if let Some(line) = self.contenders.by_prefix.get_mut(&prefix) {
                 line.moved = true;
             }
@@ -379,8 +389,8 @@ impl Waiters {
     }
 
     /// Notifies the waiting claims of a resource, oldest first, until [`NOTIFIED_AT_ONCE`] of them still wait. `waiting_sets` has the claims on
-    /// several resources that were notified of this change already.
-    fn notify_front(&mut self, prefix: &Bytes, waiting_sets: &mut BTreeSet<Arc<FollowedClaim>>) {
+    /// several resources that were notified of this change already. The sweep notifies the claims that `step` does not admit.
+    fn notify_front(&mut self, prefix: &Bytes, waiting_sets: &mut BTreeSet<Arc<FollowedClaim>>, step: &mut Step) {
         let mut after = Bound::Unbounded;
         let mut still_waiting = 0;
         while still_waiting < NOTIFIED_AT_ONCE {
@@ -389,6 +399,9 @@ impl Waiters {
             let Some(claim) = next else { return };
             if waiting_sets.contains(&claim) {
                 still_waiting += 1;
+            } else if !step.admit(&claim) {
+                self.moved.insert(prefix.clone());
+                return;
             } else if let Some(ClaimStatus::Queued { .. }) = self.notify_one(&claim) {
                 still_waiting += 1;
                 if claim.places.len() > 1 {
@@ -424,6 +437,34 @@ impl Waiters {
         }
     }
 
+    /// Begins to remove claims that are not lost. They ascend, so one merge is faster than a search for each.
+    fn leave(&mut self, claims: Vec<Arc<FollowedClaim>>) {
+        let mut earlier =
+            std::mem::replace(&mut self.leaving, claims.into_iter().map(|claim| (claim, false)).collect());
+        self.leaving.append(&mut earlier);
+        self.remove_leaving();
+    }
+
+    /// Removes the claims of one step from `leaving`. After the last claim, it removes the lines that no claim needs.
+    fn remove_leaving(&mut self) {
+        let mut places = 0;
+        while let Some(claim) = self.leaving.keys().next().filter(|_| places < STEP_PLACES).cloned() {
+            places += claim.places.len();
+            self.remove_if_leaving(&claim);
+        }
+        if self.leaving.is_empty() {
+            self.contenders.remove_unwatched();
+        }
+    }
+
+    fn remove_if_leaving(&mut self, claim: &FollowedClaim) {
+        match self.leaving.remove(claim) {
+            Some(true) => self.lose(claim),
+            Some(false) => drop(self.forget(claim)),
+            None => {}
+        }
+    }
+
     fn forget(&mut self, claim: &FollowedClaim) -> Option<Waiter> {
         let waiter = self.waiters.remove(claim)?;
         stop_waiting(&mut self.contenders, claim);
@@ -445,6 +486,10 @@ impl Waiters {
         self.feeds.miss();
         self.contenders.estimate_weights(&self.reader);
         self.keep_limit();
+        // The task must not read the lines that exceed the limit.
+        while !self.leaving.is_empty() {
+            self.remove_leaving();
+        }
         if let Err(error) = self.contenders.reload(&self.reader) {
             tracing::error!(?error, "cannot read the claims on a lock; waiting clients must repeat their requests");
             (self.contenders, self.waiters, self.by_key) =
@@ -459,29 +504,28 @@ impl Waiters {
 
     fn begin_sweep(&mut self) {
         let closed = self.waiters.iter().filter(|(_, waiter)| waiter.state.is_closed());
-        let closed: Vec<_> = closed.map(|(claim, _)| Arc::clone(claim)).collect();
-        for claim in closed {
-            self.forget(&claim);
-        }
+        self.leave(closed.map(|(claim, _)| Arc::clone(claim)).collect());
         let waiting = self.waiters.values().filter(|waiter| waiter.is_waiting()).count();
         self.metrics.claims_waiting.store(waiting as u64, Ordering::Relaxed);
         self.feeds.sweep();
-        self.contenders.remove_unwatched();
         let moved = self.contenders.by_prefix.iter_mut().filter_map(|(prefix, line)| {
             std::mem::take(&mut line.moved).then(|| prefix.clone()).filter(|_| !line.waiting.is_empty())
         });
-        self.moved = moved.collect();
+        self.moved.extend(moved);
     }
 
     fn is_sweeping(&self) -> bool {
-        !self.moved.is_empty() || !self.due.is_empty()
+        !self.moved.is_empty() || !self.due.is_empty() || !self.leaving.is_empty()
     }
 
     /// Does a part of the sweep. It collects the claims of all prefixes before it notifies one, so that it notifies each once.
     fn continue_sweep(&mut self) {
+        if !self.leaving.is_empty() {
+            self.remove_leaving();
+        }
         let mut places = 0;
-        while places < SWEPT_AT_ONCE {
-            if let Some(prefix) = self.moved.pop() {
+        while places < STEP_PLACES {
+            if let Some(prefix) = self.moved.pop_first() {
                 let Some(line) = self.contenders.by_prefix.get(&prefix) else { continue };
                 places += line.waiting.len();
                 self.due.extend(line.waiting.iter().cloned());

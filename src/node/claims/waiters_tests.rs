@@ -203,11 +203,66 @@ async fn a_sweep_notifies_each_lock_set_once_and_in_parts() {
     waiters.continue_sweep();
     assert!(waiters.is_sweeping(), "others go first");
     // Each place is collected once and checked once.
-    for _ in 0..2 * LOCKS * SETS / SWEPT_AT_ONCE {
+    for _ in 0..2 * LOCKS * SETS / STEP_PLACES {
         waiters.continue_sweep();
     }
     assert!(!waiters.is_sweeping());
     assert_eq!(*followed[SETS - 1].borrow(), Some(ClaimStatus::Queued { ahead: SETS - 2 }));
+}
+
+/// Follows lock sets with the places of more than two steps. Each set has its own locks, and waits for the keys below `/held/`.
+fn many_waiting_sets(rig: &mut Rig, waiters: &mut Waiters) -> Vec<(ClaimToWatch, latest::Receiver<ClaimState>)> {
+    let put = |key: Bytes| Op::Put(PutRequest { key, ..PutRequest::default() });
+    let follow = |set: usize| {
+        let line = |lock| if lock == 0 { format!("/held/{set}/") } else { format!("/free/{set}/{lock}/") };
+        let places: Vec<Place> = (0..PLACES_MAX).map(|lock| Place::Mutex { prefix: line(lock).into() }).collect();
+        waiters.follow(&rig.put(format!("/held/{set}/1"), 0));
+        let success = places.iter().map(|place| put(place.key(LeaseId::new(2)))).collect();
+        let made = rig.apply(Command::Txn(TxnRequest { success, ..TxnRequest::default() }));
+        waiters.follow(&made);
+        let asked = claim_on(places, 2, made.revision);
+        (asked.clone(), waiters.register(asked).unwrap().state)
+    };
+    (0..=2 * STEP_PLACES / PLACES_MAX).map(follow).collect()
+}
+
+#[tokio::test]
+async fn one_change_decides_many_claims_in_steps() {
+    let delete = |range| Op::Delete(DeleteRequest { range, prev_kv: false });
+    let lines = (0..=2 * STEP_PLACES / PLACES_MAX).map(|set| set.to_string()).chain(["other".to_owned()]);
+    let holders = lines.map(|line| KeyRange::Single(format!("/held/{line}/1").into()));
+    let changes = [
+        (holders.map(delete).collect(), Some(ClaimStatus::Granted)),
+        (vec![delete(KeyRange::prefix("/held/".into()))], None),
+    ];
+    for (success, decision) in changes {
+        let (mut rig, _handle, mut waiters) = prepare();
+        let followed = many_waiting_sets(&mut rig, &mut waiters);
+        let other = wait_in(&mut rig, &mut waiters, "/held/other/", "other");
+        let undecided = || followed.iter().filter(|(_, state)| *state.borrow() != decision);
+        waiters.follow(&rig.apply(Command::Txn(TxnRequest { success, ..TxnRequest::default() })));
+        assert_eq!(undecided().count(), followed.len() - STEP_PLACES / PLACES_MAX);
+        assert_eq!(*other.state.borrow(), decision, "another user has its own limit");
+        let asked = undecided().next().unwrap().0.clone();
+        assert_eq!(*waiters.register(asked).unwrap().state.borrow(), decision, "a new request gets no old state");
+        while waiters.is_sweeping() {
+            waiters.continue_sweep();
+        }
+        assert_eq!(undecided().count(), 0);
+    }
+}
+
+#[tokio::test]
+async fn a_sweep_removes_many_closed_claims_in_steps() {
+    let (mut rig, _handle, mut waiters) = prepare();
+    let closed = many_waiting_sets(&mut rig, &mut waiters).pop().unwrap().0;
+    waiters.begin_sweep();
+    assert_eq!(waiters.waiters.len(), STEP_PLACES / PLACES_MAX + 1);
+    let again = waiters.register(closed).unwrap();
+    while waiters.is_sweeping() {
+        waiters.continue_sweep();
+    }
+    assert_eq!((waiters.waiters.len(), again.is_closed()), (1, false));
 }
 
 #[tokio::test]

@@ -89,8 +89,11 @@ impl Drop for DisconnectGrace {
     fn drop(&mut self) {
         let session = (self.lease, std::mem::take(&mut self.owner));
         let streams = &self.handle.inner().session_streams;
-        let is_last = streams.closed(&session, self.number, |client| self.is_permitted(client));
-        if self.is_waived || !is_last || !self.is_permitted(&self.identity) {
+        streams.closed(&session, self.number);
+        // The check of the rights gives the same result for a stream of the same client.
+        let is_same = |other: &Identity| *other == self.identity && !AccessControl::is_withdrawn(other);
+        let stays_open = || streams.has_permitted(&session, |other| is_same(other) || self.is_permitted(other));
+        if self.is_waived || stays_open() || !self.is_permitted(&self.identity) {
             return;
         }
         let (handle, identity, lease, seconds) = (self.handle.clone(), self.identity.clone(), self.lease, self.seconds);

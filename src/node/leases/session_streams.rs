@@ -6,6 +6,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use model::{Identity, LeaseId};
 use parking_lot::Mutex;
 
+/// Maximum number of other streams whose rights the member checks when a stream closes. Each check can examine the keys of the session.
+const CHECKS_MAX: usize = 4;
+
 /// The id of a session and its owner. Streams of an ended session must not count for that of another client with the same id.
 type SessionKey = (LeaseId, String);
 
@@ -24,19 +27,54 @@ impl OpenStreams {
         number
     }
 
-    /// Counts a stream as closed. Returns whether its session has no other stream whose client `is_permitted`. A stream that fails this check no
-    /// longer counts, so it fails only once.
-    pub(crate) fn closed(&self, session: &SessionKey, number: u64, is_permitted: impl Fn(&Identity) -> bool) -> bool {
+    /// Counts a stream as closed.
+    pub(crate) fn closed(&self, session: &SessionKey, number: u64) {
         let mut clients = self.clients.lock();
-        let Some(streams) = clients.get_mut(session) else { return true };
-        streams.remove(&number);
-        while let Some(stream) = streams.first_entry() {
-            if is_permitted(stream.get()) {
-                return false;
+        if let Some(streams) = clients.get_mut(session) {
+            streams.remove(&number);
+            if streams.is_empty() {
+                clients.remove(session);
             }
-            stream.remove();
         }
-        clients.remove(session);
-        true
+    }
+
+    /// Whether a session may have a stream whose client `is_permitted`. A stream that fails this check no longer counts, so it fails only once.
+    /// After [`CHECKS_MAX`] failures, the other streams count as open.
+    pub(crate) fn has_permitted(&self, session: &SessionKey, is_permitted: impl Fn(&Identity) -> bool) -> bool {
+        // The checks run without the lock, because the streams of all tenants need it.
+        let first = || self.clients.lock().get(session)?.first_key_value().map(|(at, client)| (*at, client.clone()));
+        for _ in 0..CHECKS_MAX {
+            let Some((number, client)) = first() else { return false };
+            if is_permitted(&client) {
+                return true;
+            }
+            self.closed(session, number);
+        }
+        first().is_some()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use super::*;
+
+    #[test]
+    fn one_search_checks_few_streams_and_holds_no_lock_meanwhile() {
+        let (streams, session) = (OpenStreams::default(), (LeaseId::new(1), String::new()));
+        for _ in 0..2 * CHECKS_MAX {
+            streams.opened(session.clone(), Identity::default());
+        }
+        let checks = Cell::new(0);
+        let refuse = |_: &Identity| {
+            assert!(!streams.clients.is_locked());
+            checks.set(checks.get() + 1);
+            false
+        };
+        assert!(streams.has_permitted(&session, |_| true));
+        assert_eq!((streams.has_permitted(&session, refuse), checks.get()), (true, CHECKS_MAX));
+        assert_eq!((streams.has_permitted(&session, refuse), checks.get()), (false, 2 * CHECKS_MAX));
+        assert!(streams.clients.lock().is_empty());
     }
 }

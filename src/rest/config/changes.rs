@@ -16,6 +16,7 @@ use tokio::time::sleep;
 use crate::config::layers::{Pointers, Selection};
 use crate::events::framing::{Awaited, Frame, Heartbeat};
 use crate::events::resume::Progress;
+use crate::rendering::{bytes_of, render};
 use crate::state::Rest;
 
 /// Capacity of the queue between the hub and the connection, in messages.
@@ -227,9 +228,13 @@ impl Changes {
     fn take(&mut self, message: WatchMessage) -> Option<Revision> {
         match message {
             WatchMessage::Events(events) => {
-                for event in events.iter().filter(|event| self.keys.contains(&event.kv.key)) {
-                    self.held.add(event.kv.mod_revision, |change| change.follow(&self.selection, event));
-                }
+                let followed = || events.iter().filter(|event| self.keys.contains(&event.kv.key));
+                // The member parses each rollout, which can take long.
+                render(bytes_of(followed().map(|event| &event.kv)), || {
+                    for event in followed() {
+                        self.held.add(event.kv.mod_revision, |change| change.follow(&self.selection, event));
+                    }
+                });
                 // A single watcher delivers everything in order.
                 if self.selection.layers.len() == 1
                     && let Some(last) = events.iter().last()

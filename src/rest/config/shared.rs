@@ -1,6 +1,7 @@
 //! Large values that many streams and requests need at the same time, such as releases and events.
 //!
-//! They share one copy. Its memory counts for the user that made it, until the last of them drops it.
+//! They share one copy. Its memory counts for the tenant that made it, until the last of them drops it. So each key has to name the tenant.
+//! Otherwise, a reader could keep values that count for another tenant.
 
 use std::ops::Deref;
 use std::sync::Arc;

@@ -315,12 +315,12 @@ impl ConfigStream {
 }
 
 impl Announcement<'_> {
-    /// A text that is the same for all streams with the same event.
+    /// A text that is the same for all streams of a tenant with the same event.
     fn identity(&self) -> String {
         let Selection { layers, own, label, version, client: _ } = &self.options.selection;
         let (before, now) = (self.before.identity(), self.now.identity());
         let change = (before, now, self.revision, self.coalesced);
-        format!("{:?}", (layers, own, label, version, self.options.reveals, change))
+        format!("{:?}", (self.options.caller.tenant(), layers, own, label, version, self.options.reveals, change))
     }
 
     /// The frames of the event.

@@ -22,6 +22,9 @@ use crate::request::value::{Encoding, RequestedEncoding};
 use crate::sessions::record::{Lifetime, expires_in};
 use crate::state::{ReadAt, Rest};
 
+/// Longest media type of a value, in bytes.
+pub(crate) const CONTENT_TYPE_BYTES_MAX: usize = 256;
+
 /// A candidate.
 #[derive(Clone, Debug, PartialEq, Serialize, ToSchema)]
 pub(crate) struct Candidate {
@@ -149,6 +152,8 @@ impl Leader {
         let mut candidate = Candidate::of(rest, caller, election, kv).await;
         if election.kind == ResourceKind::Elections {
             let about = rest.handle.elections().about(caller, &election.meta(), kv, revision).await.ok().flatten();
+            // Any client can write this record.
+            let about = about.filter(|media_type| media_type.len() <= CONTENT_TYPE_BYTES_MAX);
             candidate.content_type = about.map(|media_type| String::from_utf8_lossy(&media_type).into_owned());
         }
         let since = ranking.since_ms.or_else(|| rest.handle.locks().first_since(&election.prefix(), token));

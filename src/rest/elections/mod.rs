@@ -23,7 +23,7 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::claims::{made, placed, poll, tag_of, token_in};
-use crate::elections::candidate::{Candidacy, Candidate, Leader, ranking, waiting_candidates};
+use crate::elections::candidate::{CONTENT_TYPE_BYTES_MAX, Candidacy, Candidate, Leader, ranking, waiting_candidates};
 use crate::lists::Item;
 use crate::locks::by_creation;
 use crate::problem::{Facts, Kind, Problem};
@@ -42,9 +42,6 @@ use crate::request::wait;
 use crate::sessions::new_session::bodies;
 use crate::sessions::participation::Participation;
 use crate::state::{ReadAt, Rest};
-
-/// Longest media type of a value, in bytes.
-const CONTENT_TYPE_BYTES_MAX: usize = 256;
 
 /// Maximum number of candidates in the document of an election.
 const CANDIDATES_MAX: usize = 1000;

@@ -7,8 +7,9 @@
 
 use std::collections::VecDeque;
 
+use bytes::Bytes;
 use model::{KeyRange, Rejection, Revision};
-use node::{Error, KeyFollower, Keys, KeysUpdate};
+use node::{Error, KeyFollower, Keys, KeysUpdate, MemoryReservation};
 use tokio::task::yield_now;
 
 use crate::events::framing::{Awaited, Frame, Heartbeat, Source};
@@ -35,7 +36,11 @@ pub(crate) struct ResourceStream<T> {
     events: T,
     caller: Caller,
     follower: KeyFollower,
+    /// Start of the followed range.
+    prefix: Bytes,
     ready: VecDeque<Frame>,
+    /// The reservation for `ready`. A client that does not read keeps these frames in memory.
+    memory: Option<MemoryReservation>,
     heartbeat: Heartbeat,
     is_over: bool,
     request_id: String,
@@ -51,7 +56,7 @@ impl<T: ResourceEvents> ResourceStream<T> {
         mut events: T,
         request_id: String,
     ) -> Result<Self, Problem> {
-        let range_read = range.clone();
+        let (range_read, prefix) = (range.clone(), range.start().clone());
         // Reading the keys below refuses a revision that does not exist yet.
         let (resumed, reset) = match since.check(rest.epoch(), Revision::new(i64::MAX)) {
             Ok(cursor) => match rest.handle.follow_keys_since(caller, range.clone(), cursor.revision).await {
@@ -78,10 +83,13 @@ impl<T: ResourceEvents> ResourceStream<T> {
         };
         let heartbeat =
             Heartbeat::new(rest.draining.clone(), caller.expires_at()).while_readable(&rest.handle, caller, range_read);
-        Ok(Self { rest, events, caller: caller.clone(), follower, ready, heartbeat, is_over: false, request_id })
+        let memory =
+            rest.count_kept(caller, &prefix, ready.iter().map(Frame::memory).sum()).map_err(Problem::of_read)?;
+        let caller = caller.clone();
+        Ok(Self { rest, events, caller, follower, prefix, ready, memory, heartbeat, is_over: false, request_id })
     }
 
-    async fn queue_events(&mut self, update: KeysUpdate) {
+    async fn queue_events(&mut self, update: KeysUpdate) -> Result<(), Error> {
         let _turn = self.rest.rendering.turn_to_read(&self.caller).await;
         let keys = self.follower.keys();
         let frames = match update {
@@ -95,7 +103,11 @@ impl<T: ResourceEvents> ResourceStream<T> {
             }
             KeysUpdate::Unchanged => vec![Frame::event("progress", &Progress { revision: keys.revision().get() })],
         };
+        // The connection is waiting for the first frame, and counts it.
+        self.memory =
+            self.rest.count_kept(&self.caller, &self.prefix, frames.iter().skip(1).map(Frame::memory).sum())?;
         self.ready.extend(resumable(&self.rest, frames, keys.revision()));
+        Ok(())
     }
 
     fn fail(&mut self, error: Error) -> Frame {
@@ -111,12 +123,15 @@ impl<T: ResourceEvents> Source for ResourceStream<T> {
             if let Some(frame) = self.ready.pop_front() {
                 return Some(frame);
             }
+            self.memory = None;
             if self.is_over {
                 return None;
             }
             match self.heartbeat.wait_for(self.follower.next_update()).await {
                 Awaited::Ready(Ok(update)) => {
-                    self.queue_events(update).await;
+                    if let Err(error) = self.queue_events(update).await {
+                        return Some(self.fail(error));
+                    }
                     // A stream that is behind finds the next update at once.
                     yield_now().await;
                 }

@@ -5,6 +5,7 @@
 
 use bytes::Bytes;
 use model::{KeyRange, KeyValue, RangeRequest, Revision};
+use node::MemoryReservation;
 
 use crate::problem::{Kind, Problem};
 use crate::rendering::{bytes_of, render};
@@ -38,6 +39,8 @@ pub(crate) struct SnapshotPart {
     pub(crate) revision: Revision,
     /// First key of the next part; `None` for the last part.
     pub(crate) next: Option<Bytes>,
+    /// The reservation for `kvs`. The stream keeps the part until its client reads.
+    pub(crate) memory: Option<MemoryReservation>,
 }
 
 /// Reads the first part.
@@ -67,8 +70,10 @@ pub(crate) async fn next_part(
 async fn read(rest: &Rest, options: &WatchOptions, request: RangeRequest) -> Result<(SnapshotPart, i64), Problem> {
     let read = rest.handle.first_of_range(&options.caller, request.with_limit(PIECE_KEYS)).await;
     let mut read = read.map_err(Problem::of_read)?;
-    render(bytes_of(&read.kvs), || options.wanted.cut(&mut read));
+    let bytes = bytes_of(&read.kvs);
+    render(bytes, || options.wanted.cut(&mut read));
     let last = read.kvs.last().filter(|_| read.more);
     let next = last.map(|kv| Bytes::from([kv.key.as_ref(), &[0]].concat()));
-    Ok((SnapshotPart { kvs: read.kvs, revision: read.revision, next }, read.count))
+    let memory = rest.count_kept(&options.caller, options.range.start(), bytes).map_err(Problem::of_read)?;
+    Ok((SnapshotPart { kvs: read.kvs, revision: read.revision, next, memory }, read.count))
 }

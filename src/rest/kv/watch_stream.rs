@@ -97,7 +97,7 @@ impl KeyStream {
 
     /// Renders a part of a snapshot, and reads the next one.
     async fn send_part(&mut self, reset: Option<CursorReset>, part: SnapshotPart) -> Frame {
-        let SnapshotPart { kvs, revision, next } = part;
+        let SnapshotPart { kvs, revision, next, memory: _memory } = part;
         let Some(start) = next else {
             self.phase = self.live_after(revision).await;
             return self.render(&kvs, revision, |snapshot| self.complete(reset, snapshot)).await;

@@ -258,7 +258,7 @@ impl ChangedNames {
     /// Counts the present memory of the names for the user of their list.
     fn count(&mut self, rest: &Rest, list: &List) -> Result<(), Error> {
         self.memory = None;
-        self.memory = rest.count_kept(&list.caller, &list.namespace, self.bytes)?;
+        self.memory = rest.count_kept(&list.caller, &list.prefix, self.bytes)?;
         Ok(())
     }
 }

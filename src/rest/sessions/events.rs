@@ -26,6 +26,7 @@ use recipes::ResourceKind;
 use recipes::names::{Namespace, SessionId};
 use serde::Serialize;
 use tokio::task::coop::consume_budget;
+use tokio::task::yield_now;
 use utoipa::ToSchema;
 
 use crate::events::framing::{Awaited, Frame, Framing, Heartbeat, Source, respond};
@@ -96,7 +97,7 @@ pub(crate) struct SessionEnded {
 /// `disconnect_grace`, and at least every 10 s. It follows at most 1,000 claims.
 ///
 /// The stream does not keep the session alive: send keepalives as well. After the end of its last stream, a session with a `disconnect_grace` lives
-/// only for that time.
+/// only for that time. With authentication, only the streams of the session's owner start or delay this time.
 #[utoipa::path(
     get,
     path = "/sessions/{id}/events",
@@ -120,8 +121,10 @@ pub(crate) async fn follow(
     // The check comes last, because another client may have taken the id before the feed began.
     let info = rest.handle.sessions().find_own(&caller, id.lease(), &namespace.session_record(id)).await;
     let info = info.map_err(Problem::of_read)?.ok_or_else(|| not_found(id))?;
-    // HEAD opens no stream, so its end must not shorten the session.
-    let grace = record.disconnect_grace_s.filter(|_| method != Method::HEAD);
+    // HEAD opens no stream, so its end must not shorten the session. Another client must not shorten it either: the session can take a lock
+    // in another namespace during the grace period.
+    let is_foreign = rest.handle.auth().is_enabled() && info.is_of_another(&caller);
+    let grace = record.disconnect_grace_s.filter(|_| method != Method::HEAD && !is_foreign);
     let grace = grace.and_then(|seconds| i64::try_from(seconds).ok());
     let grace = grace.map(|seconds| rest.handle.sessions().disconnect_grace(caller.identity(), id.lease(), seconds));
     if let Some(grace) = &grace {
@@ -181,6 +184,20 @@ struct SessionEvents {
     decisions: FuturesUnordered<BoxFuture<'static, Trigger>>,
     frames: VecDeque<Frame>,
     heartbeat: Heartbeat,
+}
+
+/// Frees many claims in a turn of the user, because one closed connection can end hundreds of such streams.
+impl Drop for SessionEvents {
+    fn drop(&mut self) {
+        let Some(memory) = self.memory.take() else { return };
+        let kept = (std::mem::take(&mut self.claims), std::mem::take(&mut self.decisions), memory);
+        let (rest, caller) = (self.rest.clone(), self.caller.clone());
+        tokio::spawn(async move {
+            let _turn = rest.rendering.turn_to_read(&caller).await;
+            yield_now().await;
+            drop(kept);
+        });
+    }
 }
 
 /// A claim whose state the client has.
@@ -271,11 +288,12 @@ impl SessionEvents {
     fn count_claims(&mut self) -> Result<(), node::Error> {
         let bytes = self.claims.values().map(KnownClaim::bytes).sum();
         self.memory = None;
-        self.memory = self.rest.count_kept(&self.caller, &self.namespace, bytes).inspect_err(|_| {
-            self.stop();
-            self.claims.clear();
-            self.decisions.clear();
-        })?;
+        self.memory =
+            self.rest.count_kept(&self.caller, &self.namespace.session_records(), bytes).inspect_err(|_| {
+                self.stop();
+                self.claims.clear();
+                self.decisions.clear();
+            })?;
         Ok(())
     }
 

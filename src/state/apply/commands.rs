@@ -240,7 +240,7 @@ impl Machine {
             }
             let leases = self.shared.leases.read();
             leases.permit_records(&written.events, &written.ended, identity, rights, &budget)?;
-            leases.permit_spanning(&written.events, rights)?;
+            leases.permit_spanning(&written.events, identity, rights)?;
             written.granted.iter().try_for_each(|granted| leases.admit_lease(&granted.owner))?;
         }
         Ok((outcome, written))

@@ -37,7 +37,7 @@ const ENDED_KEYS_MAX: usize = if cfg!(test) { 100 } else { 26_000 };
 /// Number of keys that cost as much as the end of a lease.
 const ENDED_LEASE_KEYS: usize = 4;
 
-/// [Weight](DataSize::weight) of the lines that the end of a lease examines, from which they make that end long.
+/// Weight of the lines that the end of a lease examines, from which they make that end long.
 const LONG_LINES_WEIGHT: i64 = LINE_WEIGHT_MAX / 25;
 
 /// Maximum [weight](DataSize::weight) of a lease that a command without a [turn](model::Proposal::has_turn) revokes. The lines that such a
@@ -46,19 +46,19 @@ const LONG_LINES_WEIGHT: i64 = LINE_WEIGHT_MAX / 25;
 /// A member estimates both before it proposes the command. But a single write can lengthen the ends of all leases that wait behind it.
 pub(crate) const SHORT_END_WEIGHT: i64 = LINE_WEIGHT_MAX / 200;
 
-/// Maximum [weight](DataSize::weight) of an expired session and all lines that its end examines.
+/// Maximum weight of an expired session and all lines that its end examines.
 const EXAMINED_WEIGHT_MAX: i64 = LINE_WEIGHT_MAX / 4;
 
-/// [Weight](DataSize::weight) of the search for a line. The end of a session examines at most 2,000 lines.
+/// Weight of the search for a line. The end of a session examines at most 2,000 lines.
 const SEARCH_WEIGHT: i64 = EXAMINED_WEIGHT_MAX / 2000;
 
 /// Length in bytes of the prefix of a line that counts as one more search.
 const SEARCH_BYTES: usize = 256;
 
-/// Maximum [weight](DataSize::weight) of the candidates among which one command chooses the next leaders.
+/// Maximum weight of the candidates among which one command chooses the next leaders.
 const CANDIDATES_WEIGHT_MAX: i64 = LINE_WEIGHT_MAX / 10;
 
-/// [Weight](DataSize::weight) of the search for the candidates of an election.
+/// Weight of the search for the candidates of an election.
 const ELECTION_WEIGHT: i64 = CANDIDATES_WEIGHT_MAX / 1000;
 
 /// The sessions of the next leaders, by the keys of the leaderships.

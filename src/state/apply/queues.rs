@@ -7,9 +7,10 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use model::{Event, EventKind, KeyRange, Rejection, Revision};
+use model::{Event, EventKind, KeyRange, KeyValue, Rejection, Revision};
 use recipes::{Contender, Queue};
 
+use crate::ReadError;
 use crate::apply::available_messages::{AvailableMessages, QUEUE_COST_MAX};
 use crate::apply::discarded::Discarded;
 use crate::apply::long_work::{LongWork, work_on};
@@ -18,16 +19,16 @@ use crate::apply::queue_heads::QueueHeads;
 use crate::apply::write_batch::WriteBatch;
 use crate::budget::COST_MAX;
 use crate::layers::ReadView;
-use crate::{DataSize, ReadError};
+use crate::read::range::cost;
 
 /// Maximum number of queues in memory. Beyond it, those without contenders are dropped, and if that is not enough, all.
 const QUEUES_MAX: usize = 16_384;
 
-/// Maximum [weight](DataSize::weight) of the keys of a queue. Clients can write any keys under a prefix, and all writes wait while
+/// Maximum [weight](weight_in_line) of the keys of a queue. Clients can write any keys under a prefix, and all writes wait while
 /// they are read.
 pub(crate) const LINE_WEIGHT_MAX: i64 = COST_MAX as i64;
 
-/// A queue, and the [weight](DataSize::weight) of its keys.
+/// A queue, and the [weight](weight_in_line) of its keys.
 #[derive(Debug, Default)]
 pub(crate) struct Line {
     pub(crate) queue: Queue,
@@ -122,10 +123,13 @@ impl Queues {
         let heads = Arc::clone(&self.heads);
         let first = |queue: &Queue| queue.head().map(|first| first.create_revision);
         self.for_each_prefix_of(key, |prefix, Line { queue, weight }| {
-            *weight += DataSize::step(event).weight();
+            *weight -= event.previous.as_ref().map_or(0, weight_in_line);
             let before = first(queue);
             match event.kind {
-                EventKind::Put => queue.join(&event.kv),
+                EventKind::Put => {
+                    *weight += weight_in_line(&event.kv);
+                    queue.join(&event.kv);
+                }
                 EventKind::Delete => queue.remove(created.unwrap_or(Revision::ZERO), key),
             }
             let now = first(queue);
@@ -159,6 +163,11 @@ impl Queues {
     }
 }
 
+/// The weight of a key in a line: the [cost] of reading it. It is at least the key's [weight](crate::DataSize::weight) in estimates.
+fn weight_in_line(kv: &KeyValue) -> i64 {
+    cost(kv) as i64
+}
+
 /// Approximate weight of the keys and the garbage in a range.
 pub(crate) fn scan_weight(view: &ReadView, range: &KeyRange) -> i64 {
     let live = view.shared.key_counts.read().size_within(range).weight();
@@ -172,9 +181,9 @@ fn scan(batch: &WriteBatch<'_>, range: &KeyRange, weight_max: i64) -> Result<Lin
         return Err(Rejection::RequestTooLarge.into());
     }
     let (mut contenders, mut weight) = (Vec::new(), 0);
-    for found in batch.scan_before(range) {
+    for found in batch.scan_line(range) {
         let kv = found?.into_kv()?;
-        weight += DataSize::of(&kv).weight();
+        weight += weight_in_line(&kv);
         if weight > weight_max {
             return Err(Rejection::RequestTooLarge.into());
         }

@@ -47,6 +47,8 @@ pub(crate) struct WriteBatch<'a> {
     parts: RefCell<ReadParts>,
     /// The ranges of wide deletes, as parts without keys.
     deleted: ReadParts,
+    /// The ranges of the lines whose scans have recorded nothing, as parts without keys.
+    unrecorded: RefCell<ReadParts>,
     /// Keys as they were before the command, if it [reads ahead](Self::read_ahead).
     looked_up: RefCell<Option<BTreeMap<Bytes, Option<KeyValue>>>>,
     /// Whether scans record what they read.
@@ -56,7 +58,7 @@ pub(crate) struct WriteBatch<'a> {
     /// The cost from which a recipe is refused.
     cost_max: usize,
     budget: Budget,
-    /// [Weight](crate::DataSize::weight) of the lines that the ends of leases may still examine before the command needs a turn.
+    /// Weight of the lines that the ends of leases may still examine before the command needs a turn.
     pub(crate) end_lines_left: Cell<i64>,
     granted: Vec<Granted>,
     ended: Vec<LeaseId>,
@@ -97,6 +99,7 @@ impl<'a> WriteBatch<'a> {
             index: RefCell::default(),
             parts: RefCell::default(),
             deleted: ReadParts::default(),
+            unrecorded: RefCell::default(),
             looked_up: RefCell::default(),
             records_scans: false,
             cost: Cell::new(0),
@@ -434,9 +437,19 @@ impl<'a> WriteBatch<'a> {
         self.parts.borrow().unread(range)
     }
 
-    /// The keys of a range before the command. The scan records what it reads, because ranges can be nested.
-    pub(crate) fn scan_before(&self, range: &KeyRange) -> Merge<'_> {
-        Merge::new(vec![self.read_before(range, true)])
+    /// The keys of a line before the command.
+    ///
+    /// Lines can be nested, and a command does not pay for their garbage. So a scan records what it reads. The copies double the time of a long
+    /// scan. That is why the first scan of a part records nothing if the part has more keys than garbage.
+    pub(crate) fn scan_line(&self, range: &KeyRange) -> Merge<'_> {
+        let (shared, mut unrecorded) = (&self.view.shared, self.unrecorded.borrow_mut());
+        let live = shared.key_counts.read().size_within(range).weight();
+        let is_first = || unrecorded.pieces(range).iter().all(|piece| matches!(piece, Piece::Unread(_)));
+        let records = live <= shared.garbage_within(range) || !is_first();
+        if !records {
+            unrecorded.clear(range);
+        }
+        Merge::new(vec![self.read_before(range, records)])
     }
 
     /// Reads the keys of a range before the command, from the recorded parts where possible.

@@ -83,7 +83,7 @@ impl Lease {
         let is_permitted = if rights.is_all() {
             true
         } else if identity.owns(&self.owner) {
-            let is_given = |key: &Bytes| self.is_given_to_owner(key, id);
+            let is_given = |key: &Bytes| self.is_given_to_owner(key, id, rights);
             let mut first_keys = self.keys.iter().take(EXEMPT_KEYS_MAX).inspect(|key| budget.spend_on_examining(key));
             let is_of_tenant = *identity.lease_owner() == *self.owner || !first_keys.all(is_given);
             is_of_tenant && self.is_within(rights, &OWN_KEYS, budget, is_given)
@@ -115,9 +115,11 @@ impl Lease {
         cause.is_some_and(|cause| self.keys.contains(&cause))
     }
 
-    /// Whether the owner needs no right to this key. It never needs a right to a leadership, because other clients can delete the candidacy.
-    fn is_given_to_owner(&self, key: &Bytes, id: LeaseId) -> bool {
-        candidacy_of_leader(key, id).is_some() || self.has_cause_of(key, id)
+    /// Whether the owner needs no right to this key. For a leadership, a right to the key of the candidacy is enough, because other clients can
+    /// delete the candidacy.
+    fn is_given_to_owner(&self, key: &Bytes, id: LeaseId, rights: &Rights) -> bool {
+        let may_stand = |candidacy: Bytes| OWN_KEYS.iter().any(|right| rights.may_with_key(*right, &candidacy).is_ok());
+        candidacy_of_leader(key, id).is_some_and(may_stand) || self.has_cause_of(key, id)
     }
 }
 
@@ -327,8 +329,13 @@ impl LeaseTable {
     }
 
     /// Checks the events that make a session span several namespaces. The writers of the session's namespace cannot close such a
-    /// session. So the client must be one of them.
-    pub(crate) fn permit_spanning(&self, events: &[Event], rights: &Rights) -> Result<(), Rejection> {
+    /// session. So the client must be one of them. It must also own the session, because the owner may have no right to the new key.
+    pub(crate) fn permit_spanning(
+        &self,
+        events: &[Event],
+        identity: &Identity,
+        rights: &Rights,
+    ) -> Result<(), Rejection> {
         let mut attached = BTreeMap::<LeaseId, Vec<&Bytes>>::new();
         for Event { kv, previous, .. } in events {
             if kv.lease.is_some() && previous.as_ref().is_none_or(|previous| previous.lease != kv.lease) {
@@ -350,6 +357,9 @@ impl LeaseTable {
             let present = ends().next().and_then(|key| namespace(key)).filter(is_left).filter(is_home);
             let records = added.iter().filter(|key| is_session_record(key, id));
             for name in records.filter_map(|key| namespace(key)).filter(is_left).chain(present) {
+                if self.info(id).is_some_and(|lease| lease.is_of_another(identity)) {
+                    return Err(Rejection::PermissionDenied);
+                }
                 rights.may(Right::Write, &KeyRange::prefix([b"/", name, b"/"].concat().into()))?;
             }
         }
@@ -369,8 +379,9 @@ impl LeaseTable {
         let paid = &Budget::unlimited();
         self.leases.get(&id).is_some_and(|lease| {
             let is_owner = identity.owns(&lease.owner);
-            let is_given =
-                |key: &Bytes| if is_owner { lease.is_given_to_owner(key, id) } else { lease.has_cause_of(key, id) };
+            let is_given = |key: &Bytes| {
+                if is_owner { lease.is_given_to_owner(key, id, rights) } else { lease.has_cause_of(key, id) }
+            };
             let is_exempt = |key: &Bytes| is_given(key) || is_session_record(key, id);
             let is_own_key = |key: &Bytes| lease.key.as_ref() == Some(key);
             lease.is_within(rights, &OWN_KEYS, paid, is_exempt)

@@ -58,7 +58,7 @@ impl ReadParts {
         self.0.insert(start, Part { end, keys });
     }
 
-    /// Records that the command has deleted all keys of a range.
+    /// Records a range as a part without keys.
     pub(crate) fn clear(&mut self, range: &KeyRange) {
         self.replace(range.start().clone(), end_of(range), Vec::new());
     }

@@ -7,7 +7,7 @@ use recipes::{
     Enqueue, Idempotent, IdempotentOutcome, OpenSession, Proclaim, Session, SessionRecord, ValueMetadata, contender_key,
 };
 
-use super::grants::{secured, subject};
+use super::grants::{secured, subject, writer_of};
 use super::rig::{Rig, bytes, delete, grant, lock, put, put_leased, put_request};
 use crate::Outcome;
 
@@ -36,23 +36,36 @@ fn an_admin_attaches_no_key_to_a_lease_with_keys_of_another_tenant() {
 }
 
 #[test]
-fn a_leadership_without_its_candidacy_does_not_lock_the_owner_out() {
-    let mut rig = secured();
-    let (owner, other) = (subject("owner", &READ_WRITE, "/b/"), subject("other", &READ_WRITE, "/b/"));
+fn a_leadership_without_its_candidacy_needs_the_right_to_be_a_candidate() {
+    let (mut rig, candidates) = (secured(), "/a/priority-elections/x/candidates/");
+    let [owner, other] = ["owner", "other"].map(|name| writer_of(name, ["/b/", candidates]));
     run(&mut rig, &owner, grant(1)).unwrap();
     run(&mut rig, &Identity::cluster(), put_leased("/a/priority-elections/x/leader", 1)).unwrap();
-    let of_another_tenant = subject("owner", &READ_WRITE, "/c/");
+    let of_another_tenant = writer_of("owner", ["/c/", candidates]);
     assert_eq!(run(&mut rig, &of_another_tenant, put_leased("/c/k", 1)), Err(Rejection::PermissionDenied));
     for key in ["/b/first", "/b/second"] {
         run(&mut rig, &owner, put_leased(key, 1)).unwrap();
     }
-    assert_eq!(run(&mut rig, &other, put_leased("/b/third", 1)), Err(Rejection::PermissionDenied));
+    // The leadership also holds the lock `/a` of etcd's API.
+    for refused in [other, writer_of("owner", ["/b/"])] {
+        assert_eq!(run(&mut rig, &refused, put_leased("/b/third", 1)), Err(Rejection::PermissionDenied));
+    }
 }
 
 fn session(namespace: &str, lease: i64) -> OpenSession {
     let lease = LeaseId::new(lease);
     let key = contender_key(format!("/{namespace}/_sessions/").as_bytes(), lease);
     OpenSession { lease, ttl: 60, record: Some(SessionRecord { key, value: Bytes::new() }) }
+}
+
+#[test]
+fn only_its_owner_makes_a_session_span_namespaces() {
+    let mut rig = secured();
+    let (owner, other) = (subject("owner", &READ_WRITE, "/"), subject("other", &READ_WRITE, "/"));
+    run(&mut rig, &owner, Command::Recipe(recipes::Command::from(session("a", 1)).encode())).unwrap();
+    run(&mut rig, &other, put_leased("/a/kv/k", 1)).unwrap();
+    assert_eq!(run(&mut rig, &other, put_leased("/b/kv/k", 1)), Err(Rejection::PermissionDenied));
+    run(&mut rig, &owner, put_leased("/b/kv/k", 1)).unwrap();
 }
 
 /// Executes a command once for each `record`. With the same fingerprint, a record is as good as a forged one.

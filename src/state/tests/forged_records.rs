@@ -136,6 +136,20 @@ fn the_lines_of_a_recipe_share_one_budget_unless_its_user_is_root() {
 }
 
 #[test]
+fn each_512_bytes_of_a_contender_count_as_another_one() {
+    let (mut rig, user) = (secured(), subject("u", &[Right::Read, Right::Write], "/pay/"));
+    // The line is built with the long values, and then follows their changes.
+    for (lease, bytes, is_allowed) in [(1, 600, false), (2, 400, true), (3, 600, false), (4, 400, true)] {
+        for number in 0..150 {
+            as_cluster(&mut rig, put(&format!("/pay/locks/a/other/{number}"), &"v".repeat(bytes))).unwrap();
+        }
+        let session = Session::New(OpenSession { lease: LeaseId::new(lease), ttl: 60, record: None });
+        let claim = lock("/pay/locks/a/", session, Enqueue::Enqueue { waiting_max: None });
+        assert_eq!(rig.reply_to(user.clone(), recipe(claim)).result.is_ok(), is_allowed, "{bytes} bytes");
+    }
+}
+
+#[test]
 fn the_lines_of_a_release_share_a_larger_budget() {
     let (mut rig, user) = (secured(), subject("u", &[Right::Read, Right::Write], "/pay/"));
     let lines = ["/pay/locks/a/", "/pay/locks/b/"];

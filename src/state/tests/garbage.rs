@@ -1,8 +1,10 @@
 //! The record of garbage: where deletes and smaller values leave it, and when it is gone.
 
-use model::{Command, PutRequest, Revision, Right, RightSet, Rights};
+use model::{Command, KeyRange, PutRequest, Revision, Right, RightSet, Rights};
 
 use super::rig::{Rig, delete, put, put_request, span};
+use crate::apply::write_batch::WriteBatch;
+use crate::layers::ReadView;
 
 fn fill(rig: &mut Rig, prefix: &str) {
     rig.apply((0..10).map(|number| put(&format!("{prefix}{number}"), "v")));
@@ -23,6 +25,23 @@ fn deleted_keys_are_garbage_of_their_range_until_a_merge() {
         reader.remove_garbage().unwrap();
         assert_eq!((reader.garbage_within(&deleted), reader.garbage(), rig.storage().tombstones()), (0, 0, 0));
     }
+}
+
+#[test]
+fn the_scan_of_a_line_copies_its_keys_only_if_it_has_much_garbage_or_repeats_a_scan() {
+    let mut rig = Rig::in_memory();
+    for prefix in ["a/", "a/b/", "a/c/", "d/", "d/e/", "d/f/"] {
+        fill(&mut rig, prefix);
+    }
+    rig.flush();
+    rig.ok(delete("d/e/", "d/g"));
+    let view = ReadView::at(&rig.machine.as_ref().unwrap().shared(), rig.reader().revision());
+    let batch = WriteBatch::new(&view, &view.shared.leases);
+    let scan = |prefix: &'static str| {
+        let line = KeyRange::prefix(prefix.into());
+        (batch.scan_line(&line).count(), batch.unread(&line).is_empty())
+    };
+    assert_eq!(["a/b/", "a/c/", "a/", "d/"].map(scan), [(10, false), (10, false), (30, true), (10, true)]);
 }
 
 #[test]

@@ -32,6 +32,12 @@ pub(super) fn subject(name: &str, rights: &[Right], prefix: &str) -> Identity {
     Identity::of_subject(format!("https://issuer#{name}"), Arc::new(grant))
 }
 
+/// A subject that may read and write the keys with these prefixes.
+pub(super) fn writer_of(name: &str, prefixes: impl IntoIterator<Item = impl AsRef<str>>) -> Identity {
+    let parts = prefixes.into_iter().map(|prefix| (RightSet::of(&[Right::Read, Right::Write]), bytes(prefix.as_ref())));
+    Identity::of_subject(format!("https://issuer#{name}"), Arc::new(Grant::new(parts.collect()).unwrap()))
+}
+
 pub(super) fn secured() -> Rig {
     let mut rig = Rig::in_memory();
     for command in [add_user("root"), grant_role("root", "root"), model::AuthCommand::Enable] {
@@ -532,12 +538,12 @@ fn deleted_keys_cost_a_user_more_if_they_are_on_a_lease() {
 #[test]
 fn the_checks_of_the_rights_to_leases_spend_the_budget_of_a_write() {
     let (mut rig, owner) = (secured(), subject("u", &[Right::Read, Right::Write], "/"));
-    // This token has no right to the leaderships, so each check examines all of them.
-    let narrow = subject("u", &[Right::Read, Right::Write], "/pay");
+    // Each check examines one key in each range of this token.
+    let narrow = writer_of("u", (0..60).map(|number| format!("/a/{number}/")).chain(["/pay".to_owned()]));
     for lease in 1..=10 {
         ok(&mut rig, &owner, grant(lease));
-        for number in 0..30 {
-            ok(&mut rig, &owner, put_leased(&format!("/a/priority-elections/{lease}-{number}/leader"), lease));
+        for number in 0..60 {
+            ok(&mut rig, &owner, put_leased(&format!("/a/{number}/{lease}"), lease));
         }
         ok(&mut rig, &owner, put_leased(&format!("/pay/kv/{lease}"), lease));
     }

@@ -321,6 +321,22 @@ fn one_command_ends_few_leases_with_many_keys() {
 }
 
 #[test]
+fn a_member_takes_back_no_lock_set_that_lists_the_own_key_of_a_foreign_lease() {
+    let (mut rig, record, own) = (Rig::in_memory(), "/ns/_meta/lock-sets/s/2", LeaseId::new(2));
+    let lease = OpenSession { lease: own, ttl: 10, record: None };
+    let put = PutExpiring { key: bytes("/ns/locks/a/2"), value: Bytes::new(), lease, expect: Vec::new() };
+    rig.ok(Command::Recipe(recipes::Command::from(put).encode()));
+    let value = recipes::ClaimRecord { keys: vec!["/ns/locks/a/2".to_owned()], ..Default::default() }.write();
+    rig.ok(Command::Put(PutRequest { key: bytes(record), value, lease: own, ..PutRequest::default() }));
+    for may_end_lease in [false, true] {
+        let give_up = GiveUp { record: bytes(record), token: None, extent: GiveUpExtent::Whole };
+        let take_back = recipes::Command::from(TakeBack { give_up, lease: own, may_end_lease });
+        rig.reply_to(Identity::cluster(), Command::Recipe(take_back.encode())).result.unwrap();
+        assert_eq!(rig.reader().has_lease(own), !may_end_lease);
+    }
+}
+
+#[test]
 fn a_member_takes_back_no_key_of_another_lease_and_ends_no_foreign_lease() {
     let (mut rig, key, own) = (Rig::in_memory(), bytes("/ns/jobs/1"), LeaseId::new(2));
     let lease = OpenSession { lease: own, ttl: 10, record: None };

@@ -20,6 +20,9 @@ const TEXT_BYTES_MAX: usize = 64 * 1024;
 /// Maximum work of all rules of a request, in values, bytes of text and bytes of copies: a few milliseconds.
 const WORK_MAX: usize = 4 * 1024 * 1024;
 
+/// Bytes that a number counts. Some operators convert it to text.
+const NUMBER_BYTES: usize = 16;
+
 /// The value of a part of a rule, or its mistake.
 pub(crate) type RuleValue<'v> = Result<Cow<'v, Value>, String>;
 
@@ -68,11 +71,12 @@ impl<'v, 'e> Scope<'v, 'e> {
     }
 }
 
-/// The bytes of all texts in a value, plus `of_value` for each value, plus `of_object` for each object.
+/// The bytes of all texts and numbers in a value, plus `of_value` for each value, plus `of_object` for each object.
 fn size(value: &Value, of_value: usize, of_object: usize) -> usize {
     let of_part = |part| size(part, of_value, of_object);
     let content = match value {
-        Value::Null | Value::Bool(_) | Value::Number(_) => 0,
+        Value::Null | Value::Bool(_) => 0,
+        Value::Number(_) => NUMBER_BYTES,
         Value::String(text) => text.len(),
         Value::Array(values) => values.iter().map(of_part).sum(),
         Value::Object(members) => {

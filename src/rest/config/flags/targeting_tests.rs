@@ -19,6 +19,14 @@ fn rules_take_a_bounded_effort() {
     }
 }
 
+#[test]
+fn a_number_counts_as_its_text() {
+    let context = json!({"x": vec![1e15; 1000]});
+    let compared = |count| json!({"or": vec![json!({"sem_ver": [{"var": "x"}, "=", {"var": "x"}]}); count]});
+    assert!(apply_rule(&compared(10), &context).is_ok());
+    assert!(apply_rule(&compared(400), &context).is_err());
+}
+
 /// A small object needs a hundred times the memory of its text.
 #[test]
 fn a_copy_counts_with_its_memory() {

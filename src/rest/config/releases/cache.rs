@@ -18,8 +18,8 @@ const CACHED_BYTES_MAX: usize = 64 * 1024 * 1024;
 #[derive(Debug, Default)]
 pub(crate) struct Releases {
     inner: Mutex<Cached>,
-    /// The releases that streams and requests hold, by key and revision. The cache may have dropped them.
-    pub(crate) held: SharedValues<(Bytes, Revision), Arc<Content>>,
+    /// The releases that streams and requests hold, by tenant, key and revision. The cache may have dropped them.
+    pub(crate) held: SharedValues<(String, Bytes, Revision), Arc<Content>>,
 }
 
 #[derive(Debug, Default)]

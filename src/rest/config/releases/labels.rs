@@ -86,7 +86,8 @@ pub(crate) async fn list(
         Some(place) => RangeRequest::new(after(&folder, &place.after)).at(place.revision),
         None => RangeRequest::new(set.folder("labels/")),
     };
-    let read = rest.handle.range(&caller, read.with_limit(page.limit)).await.map_err(|error| page.problem(error))?;
+    let read = rest.handle.first_of_range(&caller, read.with_limit(page.limit)).await;
+    let read = read.map_err(|error| page.problem(error))?;
     let revision = page.from.as_ref().map_or(read.revision, |place| place.revision);
     let last = read.kvs.last().filter(|_| read.more).map(|kv| kv.key.clone());
     let next_page_token = last.map(|after| PageToken { revision, prefix: folder, after }.encode());

@@ -133,7 +133,8 @@ impl HeldRelease {
                 .map_err(Problem::of_read)?;
             Ok((release, memory))
         };
-        let content = rest.releases.held.get_or_make((release_key(&set.prefix(), version), made_at), counted).await?;
+        let key = (caller.tenant().to_owned(), release_key(&set.prefix(), version), made_at);
+        let content = rest.releases.held.get_or_make(key, counted).await?;
         Ok(Some(Self { made_at, content }))
     }
 }

@@ -244,3 +244,37 @@ async fn invalid_requests_are_refused() {
     client.delete(&candidate(&session)).await.expect(204);
     member.stop().await;
 }
+
+/// Writes a candidate and the record of its media type directly.
+async fn forge_leader(member: &Member, value: Vec<u8>, media_type: Vec<u8>) {
+    let put = |key: &'static str, value: Vec<u8>| {
+        model::Op::Put(PutRequest { key: key.into(), value: value.into(), ..PutRequest::default() })
+    };
+    let success = vec![put("/default/elections/shards/0", value), put("/default/_meta/elections/shards/0", media_type)];
+    let txn = model::TxnRequest { success, ..Default::default() };
+    member.handle().txn(model::Identity::default(), txn).await.expect("a transaction");
+}
+
+#[tokio::test]
+async fn a_long_media_type_from_a_direct_write_is_left_out() {
+    let member = Member::start().await;
+    for (bytes, is_shown) in [(256, true), (257, false)] {
+        forge_leader(&member, Vec::new(), vec![b'a'; bytes]).await;
+        let election = member.client.get(SHARDS).await.expect(200);
+        assert_eq!(election["leader"]["content_type"].is_string(), is_shown, "{election}");
+    }
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn the_first_event_of_a_stream_counts_for_the_user() {
+    let member = Member::start().await;
+    let path = format!("{SHARDS}/events");
+    forge_leader(&member, vec![b'v'; 100_000], Vec::new()).await;
+    // The limit has room for the request, and the keys then exceed it.
+    let most = member.handle().reserve_followed("", "default", (256 << 20) - 50_000).expect("the first reservation");
+    member.client.get(&path).await.expect(429);
+    drop(most);
+    member.client.events(Method::GET, &path, &[]).await.line().await;
+    member.stop().await;
+}

@@ -258,6 +258,23 @@ async fn the_stream_of_a_client_without_the_rights_does_not_keep_a_session() {
     member.stop().await;
 }
 
+/// Otherwise, a foreign stream could also start a grace period that ends a later lock in another namespace.
+#[tokio::test]
+async fn only_the_streams_of_its_owner_count_for_the_grace_of_a_session() {
+    let (member, svc, guest) = with_guest().await;
+    let opened = svc.call(Method::POST, "/v1/sessions", r#"{"ttl":"10m","disconnect_grace":0}"#).await.expect(201);
+    let path = format!("/v1/sessions/{}/events", opened["id"].as_str().expect("an id"));
+    let follow = async |user: &User| {
+        let mut events = member.client.events(Method::GET, &path, &[("authorization", user.token.as_str())]).await;
+        events.expect("session").await;
+        events
+    };
+    let (own, mut foreign) = (follow(&svc).await, follow(&guest).await);
+    drop(own);
+    foreign.expect("ended").await;
+    member.stop().await;
+}
+
 #[tokio::test]
 async fn the_stream_of_a_session_ends_when_its_client_may_only_read() {
     let (member, svc, guest) = with_guest().await;

@@ -30,6 +30,24 @@ impl User {
     }
 }
 
+/// Otherwise, a reader could keep releases that count for another tenant.
+#[tokio::test]
+async fn each_tenant_pays_for_the_releases_that_it_holds() {
+    let member = secured(None).await;
+    let (handle, set) = (member.handle(), "/v1/configs/shop/prod");
+    let (svc, reader) = (User::of(&member, "svc").await, User::of(&member, "reader").await);
+    svc.call(Method::POST, &format!("{set}/releases"), r#"{"changes":{"a":"1"}}"#).await.expect(201);
+    let headers = [("authorization", svc.token.as_str())];
+    let mut events = member.client.events(Method::GET, &format!("{set}/events"), &headers).await;
+    events.expect("snapshot").await;
+    let identity = handle.auth().identify(reader.token.strip_prefix("Bearer ")).await.expect("a user");
+    let all = handle.reserve_followed(identity.tenant(), "default", 1 << 30).expect("the first reservation");
+    reader.call(Method::GET, set, "").await.expect(429);
+    drop((all, handle));
+    reader.call(Method::GET, set, "").await.expect(200);
+    member.stop().await;
+}
+
 #[tokio::test]
 async fn a_session_is_used_renewed_followed_and_ended_by_its_tenant_alone() {
     let member = secured(None).await;
@@ -200,6 +218,19 @@ async fn a_refusal_names_the_lock_that_the_caller_may_not_read() {
 
 fn identity_of(member: &Member, name: &str) -> Identity {
     Identity::of_user(name.to_owned(), member.handle().auth().current().revision())
+}
+
+#[tokio::test]
+async fn the_record_of_a_lock_set_without_a_lease_is_no_claim() {
+    let member = secured(None).await;
+    let record = r#"{"keys":["/alice/locks/a/1"]}"#;
+    for (key, value) in [("/alice/locks/a/1", ""), ("/alice/_meta/lock-sets/x/1", record)] {
+        let put = PutRequest { key: key.into(), value: value.into(), ..Default::default() };
+        member.handle().put(identity_of(&member, "alice"), put).await.expect("her own key");
+    }
+    let read = User::of(&member, "alice").await.call(Method::GET, "/v1/ns/alice/lock-sets/x/claims/1", "").await;
+    read.problem(404, "claim-not-found");
+    member.stop().await;
 }
 
 #[tokio::test]

@@ -167,6 +167,22 @@ async fn a_large_event_comes_in_parts() {
 }
 
 #[tokio::test]
+async fn a_large_snapshot_counts_for_the_user() {
+    let member = Member::start().await;
+    for (key, bytes) in [("small", 10), ("large", 20_000)] {
+        let put = PutRequest { key: format!("/a/{key}").into(), value: vec![b'v'; bytes].into(), ..Default::default() };
+        member.handle().put(Identity::default(), put).await.expect("a put");
+    }
+    let watch = |key| format!("/v1/watch?prefix=/a/{key}");
+    let all = member.handle().reserve_followed("", "a", 1 << 30).expect("the first reservation");
+    member.client.events(Method::GET, &watch("small"), &[]).await.expect("snapshot").await;
+    member.client.get(&watch("large")).await.expect(429);
+    drop(all);
+    member.client.events(Method::GET, &watch("large"), &[]).await.expect("snapshot").await;
+    member.stop().await;
+}
+
+#[tokio::test]
 async fn too_many_keys_are_not_a_snapshot_but_can_be_followed() {
     let member = Member::start().await;
     let client = member.client;

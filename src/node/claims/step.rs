@@ -1,0 +1,25 @@
+//! Limit for the work of the [waiters task](super::waiters) in one step. Other changes, requests and tasks go first after each step.
+
+use std::collections::BTreeMap;
+
+use crate::claims::local_contenders::FollowedClaim;
+
+/// Number of places that the task handles in one step: about 50 ms on a slow machine.
+pub(super) const STEP_PLACES: usize = 4096;
+
+/// The places that the task has handled for one batch of changes. Each user has its own limit, so no user delays the hand-overs of another.
+#[derive(Debug, Default)]
+pub(super) struct Step(BTreeMap<String, usize>);
+
+impl Step {
+    /// Counts the places of a claim. Returns false if its user has reached [`STEP_PLACES`].
+    pub(super) fn admit(&mut self, claim: &FollowedClaim) -> bool {
+        let Some(places) = self.0.get_mut(&claim.user) else {
+            self.0.insert(claim.user.clone(), claim.places.len());
+            return true;
+        };
+        let is_admitted = *places < STEP_PLACES;
+        *places += claim.places.len();
+        is_admitted
+    }
+}
