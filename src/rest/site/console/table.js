@@ -15,8 +15,8 @@ export const order = (rows, by, sign = 1) => rows.map(row => [by(row), row]).sor
 const orders = new Map();
 let pointing;
 
-// `columns`: { head, cell, sort, width, from }. A width is a share or a length. A column appears once the list is at
-// least `from` pixels wide. `id` identifies the table.
+// `columns`: { head, cell, small, sort, width, from }. Only phones show `small`. A width is a share or a length. A column needs a list
+// of `from` pixels.
 export function table({ id, rows, columns, address, selected, key = row => row.id ?? row.name }) {
   const shown = columns.filter(column => pane.width >= (column.from ?? 0));
   const sorted = arrange(id, rows, columns, key);
@@ -32,7 +32,7 @@ export function table({ id, rows, columns, address, selected, key = row => row.i
     const state = row.gone ? 'gone' : link && (isCurrent ? 'linked current' : 'linked');
     return h('div.row', { role: 'row', key: key(row), class: state, style: { top: `${at * tall}px` }, 'aria-rowindex': at + 2 },
       shown.map((column, place) => h('span', { role: 'cell', class: column.end && 'end' },
-        link && !place ? h('a', link, cell(column, row)) : cell(column, row), isPhone() && place > 0 && !!column.sort?.(row) && h('small', column.head))));
+        link && !place ? h('a', link, content(column, row)) : content(column, row), isPhone() && place > 0 && !!column.sort?.(row) && h('small', column.head))));
   };
   return h('div.table', {
     key: id, role: 'table', class: isPhone() && 'phone', 'aria-label': id, 'aria-rowcount': sorted.length + 1, style: { '--cols': widths },
@@ -45,8 +45,8 @@ export function table({ id, rows, columns, address, selected, key = row => row.i
   }, sorted.slice(first, last).map(row)));
 }
 
-// The content of a cell. Only a phone shows the second line in `small`.
-const cell = (column, row) => [column.cell(row)].flat(Infinity).filter(part => isPhone() || part?.tag !== 'small');
+const content = ({ cell, small }, row) => [cell(row), isPhone() && small && h('small', small(row))];
+export const named = (head, width, cell, small) => ({ head, width, cell, small, sort: row => row.name });
 
 // With `most`, the highest value comes first.
 function heading({ head, sort, end, most = false }) {

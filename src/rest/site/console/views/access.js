@@ -1,12 +1,11 @@
 // Access: the current user, all users, and their permissions.
 import { ask, bind, code, confirm, live, now, page, signOut, who } from '../app.js';
-import { button, field, h, listing, matches, panel, quiet, risky, span, tag } from '../parts.js';
+import { button, field, h, listing, matches, named, panel, quiet, risky, span, tag } from '../parts.js';
 
 export const title = 'Access';
 
 const columns = [
-  { head: 'User', width: 1, sort: row => row.name,
-    cell: ({ name, roles }) => [name, ' ', name === who.user && tag('you', 'good'), h('small', roles.join(', '))] },
+  named('User', 1, ({ name }) => [name, ' ', name === who.user && tag('you', 'good')], row => row.roles.join(', ')),
   { head: 'Roles', width: 1, from: 640, cell: row => row.roles.map(role => tag(role)) },
   { head: 'Can', width: 2, from: 860, cell: row => quiet(row.roles.map(may).join('; ')) },
 ];

@@ -1,10 +1,10 @@
 // The clients of a configuration: the release and the last error of each.
 import { here, live, memo } from '../app.js';
-import { ago, count, found, h, meta, order, quiet, search, tableOf, teach } from '../parts.js';
+import { ago, count, found, h, meta, named, order, quiet, search, tableOf, teach } from '../parts.js';
 import { path } from './items.js';
 
 const columns = [
-  { head: 'Client', width: 1, sort: row => row.name, cell: row => [row.name, h('small', outcome(row))] },
+  named('Client', 1, row => row.name, outcome),
   { head: 'Release', width: '5rem', sort: row => row.version, cell: row => h('span', { class: row.status !== 'applied' && 'bad' }, row.version) },
   { head: 'Result', width: 2, from: 640, cell: outcome },
   { head: 'Labels', width: 1, from: 900, cell: row => quiet(meta(row.labels)) },

@@ -1,7 +1,7 @@
 // Configuration: the live release, the changes of the draft, and the progress of a rollout.
 import { api, bind, change, check, confirm, enc, here, href, live, match, memo, once, page, reason } from '../app.js';
 import {
-  ago, bar, button, facts, field, found, h, head, listing, many, missing, panel, pretty, quiet, risky, search, tableOf, tag, teach,
+  ago, bar, button, facts, field, found, h, head, listing, many, missing, named, panel, pretty, quiet, risky, search, tableOf, tag, teach,
 } from '../parts.js';
 import { typing } from '../typing.js';
 import { clients } from './clients.js';
@@ -18,7 +18,7 @@ const both = set => `${set.app}/${set.env}`;
 // ---- All sets
 
 const sets = [
-  { head: 'Set', width: 1, sort: both, cell: set => [h('span.name', h('span.folder', `${set.app}/`), set.env), h('small', standing(set))] },
+  { head: 'Set', width: 1, sort: both, cell: set => h('span.name', h('span.folder', `${set.app}/`), set.env), small: standing },
   { head: 'Live', width: '3rem', from: 640, cell: ({ live }) => h('b', live?.version) },
   { head: 'Message', width: 1.5, from: 640, cell: ({ live }) => live ? live.message : quiet('not released yet') },
   { head: 'Since', width: '8rem', from: 860, sort: ({ live }) => live?.released_at, cell: ({ live }) => ago(live?.released_at) },
@@ -105,7 +105,7 @@ const shown = item => isFlag(item) ? [tag('flag'), sentence(item.value)] : h('co
 const brief = row => row.change ? difference(row)
   : row.note ? h('span.difference', shown(row.was), tag(row.note, 'warn'), shown(row.now)) : shown(row.now);
 const columns = [
-  { head: 'Key', width: 1, sort: row => row.name, cell: row => [h('code', row.name), h('small', brief(row))] },
+  named('Key', 1, row => h('code', row.name), brief),
   { head: 'Value', width: 1.7, from: 640, cell: brief },
 ];
 

@@ -1,11 +1,11 @@
 // Elections: the leader, its published value, and its successors.
 import { api, confirm, enc, list, live, match, page } from '../app.js';
-import { absent, button, count, facts, h, listing, name, panel, participant, person, risky, since, teach, timeLeft } from '../parts.js';
+import { absent, button, count, facts, h, listing, name, named, panel, participant, person, risky, since, teach, timeLeft } from '../parts.js';
 
 export const title = 'Elections';
 
 const columns = [
-  { head: 'Election', width: 1.6, sort: row => row.name, cell: row => [name(row.name), h('small', leader(row), since(row.leader?.since, ' for '))] },
+  named('Election', 1.6, row => name(row.name), row => [leader(row), since(row.leader?.since, ' for ')]),
   { head: 'Leader', width: 1, from: 640, sort: row => row.leader?.name, cell: leader },
   { head: 'Value', width: 1.2, from: 760, cell: row => h('code', row.leader?.value) },
   { head: 'Leading for', width: '6.5rem', from: 480, most: true, sort: row => row.leader?.since, cell: row => since(row.leader?.since) },

@@ -1,6 +1,6 @@
 // Flags: their rules in words, and a switch that turns a harmful flag off.
 import { api, ask, bind, confirm, draw, enc, here, href, live, memo, page, reason } from '../app.js';
-import { button, facts, field, h, head, link, listing, many, matches, missing, panel, pretty, quiet, tag, teach } from '../parts.js';
+import { button, facts, field, h, head, link, listing, many, matches, missing, named, panel, pretty, quiet, tag, teach } from '../parts.js';
 import { path, underway } from './items.js';
 import { abortFirst } from './rollout.js';
 import { hasRule, isFlag, reach, sentence } from './rules.js';
@@ -8,7 +8,7 @@ import { hasRule, isFlag, reach, sentence } from './rules.js';
 export const title = 'Flags';
 
 const columns = [
-  { head: 'Flag', width: 1, sort: row => row.name, cell: row => [h('code', row.name), h('small', sentence(row.value))] },
+  named('Flag', 1, row => h('code', row.name), row => sentence(row.value)),
   { head: 'Who gets what', width: 2, from: 640, cell: row => sentence(row.value) },
   { head: 'Reach', width: '6rem', sort: row => reach(row.value), cell: row => tag(reach(row.value), reach(row.value) === 'everyone' && 'good') },
 ];

@@ -1,6 +1,6 @@
 // Keys: the whole store as folders. The keys of locks and other recipes are read-only.
 import { bind, change, confirm, enc, example, here, live, match, once, page, say } from '../app.js';
-import { absent, button, bytes, facts, field, h, lasting, link, listing, many, matches, panel, participant, quiet, risky, teach } from '../parts.js';
+import { absent, button, bytes, facts, field, h, lasting, link, listing, many, matches, named, panel, participant, quiet, risky, teach } from '../parts.js';
 import { typing } from '../typing.js';
 
 export const title = 'Keys';
@@ -10,7 +10,7 @@ const VERSIONS = 8;
 const preview = ({ prefix, keys, encoding, value }) =>
   prefix ? many(keys, 'key') : encoding === 'base64' ? `${bytes(value.length * .75)} of binary data` : value;
 const columns = [
-  { head: 'Key', width: 1, sort: row => row.name, cell: row => [h(row.managed ? 'code.quiet' : 'code', row.name), h('small', preview(row))] },
+  named('Key', 1, row => h(row.managed ? 'code.quiet' : 'code', row.name), preview),
   { head: 'Value', width: 1.6, from: 640, cell: row => h(row.prefix ? 'span.quiet' : 'code', preview(row)) },
   { head: 'Revision', width: '7rem', end: true, from: 760, sort: row => row.mod_revision, cell: row => h('code.quiet', row.mod_revision) },
 ];

@@ -2,13 +2,13 @@
 import { api, bind, confirm, enc, here, list, live, match, page, who } from '../app.js';
 import { LONG_QUEUE } from '../attention.js';
 import {
-  absent, button, clock, count, facts, field, found, h, listing, meta, name, panel, participant, person, quiet, risky, since, tag, teach, timeLeft,
+  absent, button, clock, count, facts, field, found, h, listing, meta, name, named, panel, participant, person, quiet, risky, since, tag, teach, timeLeft,
 } from '../parts.js';
 
 export const title = 'Locks';
 
 const columns = [
-  { head: 'Lock', width: 2.2, sort: lock => lock.name, cell: lock => [name(lock.name), h('small', holder(lock), since(lock.holder?.since, ' for '))] },
+  named('Lock', 2.2, lock => name(lock.name), lock => [holder(lock), since(lock.holder?.since, ' for ')]),
   { head: 'Held by', width: 1.3, from: 640, sort: lock => lock.holder?.name, cell: holder },
   { head: 'Purpose', width: 1.5, from: 1080, cell: lock => quiet(meta(lock.holder?.meta)) },
   { head: 'Held for', width: '6.5rem', from: 480, most: true, sort: lock => lock.holder?.since, cell: lock => since(lock.holder?.since) },

@@ -10,7 +10,7 @@ const STUCK_MAX = 20;
 
 const role = ({ role }) => role !== 'voter' && tag(role, role === 'leader' && 'good');
 const columns = [
-  { head: 'Member', width: 1, cell: row => [h('b', row.name || 'not started'), ' ', role(row), h('small', state(row))] },
+  { head: 'Member', width: 1, cell: row => [h('b', row.name || 'not started'), ' ', role(row)], small: state },
   { head: 'State', width: 1, from: 480, cell: state },
   { head: 'Behind', width: '6rem', end: true, from: 760, cell: ({ behind }) => h('span', { class: behind > BEHIND ? 'warn' : !behind && 'quiet' }, behind) },
   { head: 'Round trip', width: '6rem', end: true, from: 900, cell: ({ round_trip: trip }) => trip ? milliseconds(trip) : quiet('–') },

@@ -1,7 +1,7 @@
 // Queues, schedules and the other recipes, in one list.
 import { api, bind, change, confirm, enc, example, href, live, page, set } from '../app.js';
 import {
-  absent, ago, bar, button, called, count, facts, field, h, link, listing, many, name, panel, participant, person, quiet, since, tag, teach,
+  absent, ago, bar, button, called, count, facts, field, h, link, listing, many, name, named, panel, participant, person, quiet, since, tag, teach,
 } from '../parts.js';
 
 export const title = 'Queues & more';
@@ -39,7 +39,7 @@ const place = row => `${row.kind}/${row.name}`;
 const words = ({ kind, name, state }) => h('span', { class: name.endsWith('.dead') && state.messages && 'warn' }, (summaries[kind] ?? summary)(state));
 
 const columns = [
-  { head: 'Name', width: 1.3, sort: row => row.name, cell: row => [name(row.name), h('small', words(row))] },
+  named('Name', 1.3, row => name(row.name), words),
   { head: 'Kind', width: '9rem', from: 480, sort: row => row.kind, cell: row => called(row.kind) },
   { head: 'State', width: 1.6, from: 640, cell: words },
 ];

@@ -6,7 +6,7 @@ import { button, facts, field, found, h, listing, panel, pretty, quiet } from '.
 export const title = 'API';
 
 const columns = [
-  { head: 'Operation', width: 1.4, cell: row => [row.summary, h('small', h('code', row.method, ' ', row.path))] },
+  { head: 'Operation', width: 1.4, cell: row => row.summary, small: row => h('code', row.method, ' ', row.path) },
   { head: 'Call', width: 1, from: 760, cell: row => h('code', h('b', row.method), ' ', row.path) },
 ];
 

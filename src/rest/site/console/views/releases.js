@@ -7,7 +7,7 @@ import { abortFirst, controls } from './rollout.js';
 const labels = row => row.labels.map(label => tag(label, label === 'live' && 'good'));
 const columns = [
   { head: 'Release', width: '7rem', cell: row => [h('b', row.version), ' ', labels(row)] },
-  { head: 'Message', width: 2, cell: row => [row.message, h('small', row.author, ' ', ago(row.released_at))] },
+  { head: 'Message', width: 2, cell: row => row.message, small: row => [row.author, ' ', ago(row.released_at)] },
   { head: 'By', width: '8rem', from: 640, cell: row => row.author },
   { head: 'When', width: '8rem', from: 640, cell: row => ago(row.released_at) },
 ];

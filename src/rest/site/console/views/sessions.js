@@ -1,13 +1,13 @@
 // Sessions: the owners of locks and keys.
 import { api, confirm, list, live, memo, page, place } from '../app.js';
 import {
-  absent, button, called, facts, found, h, lasting, link, listing, many, meta, name, order, panel, quiet, risky, teach, timeLeft,
+  absent, button, called, facts, found, h, lasting, link, listing, many, meta, name, named, order, panel, quiet, risky, teach, timeLeft,
 } from '../parts.js';
 
 export const title = 'Sessions';
 
 const columns = [
-  { head: 'Session', width: 1, sort: row => row.name, cell: row => [row.name ?? quiet('unnamed'), h('small', meta(row.labels) || row.id)] },
+  named('Session', 1, row => row.name ?? quiet('unnamed'), row => meta(row.labels) || row.id),
   { head: 'Labels', width: 1.6, from: 640, cell: row => quiet(meta(row.labels)) },
   { head: 'Id', width: '10rem', from: 900, cell: row => h('code.quiet', row.id) },
   { head: 'Lease left', width: '7.5rem', cell: row => timeLeft(row.id) },
