@@ -18,7 +18,7 @@ use crate::claim_place::place_list;
 use crate::claim_record::PLACES_MAX;
 use crate::invalid::{Invalid, check_key};
 use crate::permission::RequiredPermission;
-use crate::{ClaimRecord, ClaimStatus, Contenders, Ledger, Place, ResourceKind, Session};
+use crate::{ClaimRecord, ClaimStatus, Contenders, Ledger, Place, ResourceKind, Session, lists_keys};
 
 /// Maximum number of names under which a session holds one claim.
 pub const HOLDS_MAX: usize = 256;
@@ -138,6 +138,9 @@ impl Claim {
         }
         for place in &self.places {
             place.check(lease)?;
+            if lists_keys(place.line()) {
+                return Err(Invalid::RecordMisplaced);
+            }
         }
         for (at, place) in self.places.iter().enumerate() {
             // A line whose prefix begins with another's counts as the same line.

@@ -228,6 +228,7 @@ fn a_claim_has_one_place_in_each_line_and_none_in_a_line_below_another_one() {
     claimed(&mut ledger, &apart);
     let without = Claim { record: None, ..claim(1, &[writer()]) };
     assert_eq!(without.check(), Err(Invalid::RecordMisplaced));
+    assert_eq!(claim(1, &[mutex("/a/_meta/rw-locks/x/")]).check(), Err(Invalid::RecordMisplaced));
 }
 
 /// The layout of etcd's recipe: its readers and writers wait for keys with a lower mod revision.

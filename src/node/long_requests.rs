@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
-use model::KeyRange;
+use model::{Identity, KeyRange};
 use parking_lot::Mutex;
 use state::Reader;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
@@ -19,7 +19,7 @@ use tokio::time::Instant;
 
 use crate::error::{Error, Unavailable};
 use crate::keyed_semaphore::KeyedSemaphore;
-use crate::request_size::{GARBAGE_MAX, is_obstructed};
+use crate::request_size::{GARBAGE_MAX, is_obstructed, meets_garbage};
 
 /// Maximum number of concurrent long reads. The program has 16 threads for blocking work.
 const READS_MAX: usize = 10;
@@ -134,19 +134,24 @@ impl UserReads {
 /// The permit of a user's read. The thread of the read keeps it until the read has ended.
 pub(crate) type HeldPermit = Arc<Mutex<Option<LongRequestPermit>>>;
 
-/// Waits until the store has flushed the earlier long writes, and has removed their garbage. Otherwise, all writes would wait for the flush, and
-/// for the scans of the garbage.
+/// Waits until the store has flushed the earlier long writes. Otherwise, all writes would wait for the flush.
 pub(crate) async fn wait_for_store(reader: &Reader) {
-    while reader.garbage() >= GARBAGE_MAX || reader.unflushed_bytes() > UNFLUSHED_BYTES_MAX {
+    while reader.unflushed_bytes() > UNFLUSHED_BYTES_MAX {
         tokio::time::sleep(CHECK_INTERVAL).await;
     }
 }
 
-/// Asks for merges through `wanted` while garbage [obstructs](is_obstructed) a scan of `ranges`.
-pub(crate) async fn wait_for_merge(reader: &Reader, ranges: &[KeyRange], wanted: &Notify) {
-    while is_obstructed(reader, ranges) {
-        // A running merge must not start the next one.
-        wanted.notify_waiters();
+/// Waits until the store is ready for a long write of a user other than root, which scans `ranges`. Asks for merges through `wanted` while garbage
+/// [obstructs](is_obstructed) the scan. The garbage of other tenants causes no wait.
+pub(crate) async fn wait_for_merge(reader: &Reader, identity: &Identity, ranges: &[KeyRange], wanted: &Notify) {
+    let needs_merge = || {
+        is_obstructed(reader, ranges) || (reader.garbage() >= GARBAGE_MAX && meets_garbage(reader, identity, ranges))
+    };
+    while needs_merge() || reader.unflushed_bytes() > UNFLUSHED_BYTES_MAX {
+        if is_obstructed(reader, ranges) {
+            // A running merge must not start the next one.
+            wanted.notify_waiters();
+        }
         tokio::time::sleep(CHECK_INTERVAL).await;
     }
 }
@@ -167,12 +172,7 @@ impl WokenWrites {
     /// Waits for the earlier woken writes of `user`, and for the flush of their data. Keep the result until the write has ended.
     pub(crate) async fn turn(&self, user: &str, reader: &Reader) -> OwnedSemaphorePermit {
         let turn = self.0.of(user.as_bytes()).acquire_owned().await;
-        let flushed = async {
-            while reader.unflushed_bytes() > UNFLUSHED_BYTES_MAX {
-                tokio::time::sleep(CHECK_INTERVAL).await;
-            }
-        };
-        let _late = tokio::time::timeout(STORE_WAIT_MAX, flushed).await;
+        let _late = tokio::time::timeout(STORE_WAIT_MAX, wait_for_store(reader)).await;
         turn.expect("the semaphore is never closed")
     }
 }
@@ -194,7 +194,7 @@ pub(crate) async fn wait_for_flush(reader: Reader) {
 #[cfg(test)]
 mod tests {
     use futures::FutureExt;
-    use model::{DeleteRequest, Identity, Op, PutRequest, RangeRequest, TxnRequest};
+    use model::{DeleteRequest, Op, PutRequest, RangeRequest, TxnRequest};
     use tokio::sync::oneshot;
     use tokio::task::{spawn_blocking, yield_now};
     use tokio::time::timeout;
@@ -346,10 +346,11 @@ mod tests {
             handle.put(root(), PutRequest { key: number.to_string().into(), ..PutRequest::default() }).await.unwrap();
         }
         handle.context().consensus.flush().await.unwrap();
-        assert!(wait_for_store(reader).now_or_never().is_some());
+        let merged = || async { wait_for_merge(reader, &root(), std::slice::from_ref(&all), &Notify::new()).await };
+        assert!(merged().now_or_never().is_some());
         handle.delete(root(), DeleteRequest { range: all.clone(), prev_kv: false }).await.unwrap();
         handle.context().consensus.flush().await.unwrap();
-        timeout(Duration::from_secs(60), wait_for_store(reader)).await.expect("a merge");
+        timeout(Duration::from_secs(60), merged()).await.expect("a merge");
         assert_eq!(reader.garbage(), 0);
         drop(handle);
         node.stop().await.unwrap();

@@ -14,7 +14,7 @@ use tokio::time::{Instant, timeout};
 use crate::config::Config;
 use crate::error::{Error, Unavailable};
 use crate::ids::{IdSource, WallClock};
-use crate::long_requests::{LongRequests, wait_for_merge, wait_for_store};
+use crate::long_requests::{LongRequests, wait_for_merge};
 use crate::metrics::Metrics;
 
 /// Proposes commands on behalf of this member and its clients.
@@ -143,15 +143,14 @@ impl Proposer {
         store: Option<(Reader, Vec<KeyRange>)>,
     ) -> Result<(Revision, Outcome), Error> {
         let turn = async {
-            let merged = async {
+            let merged = || async {
                 if let Some((reader, ranges)) = &store {
-                    wait_for_merge(reader, ranges, &self.merge_wanted).await;
+                    wait_for_merge(reader, &identity, ranges, &self.merge_wanted).await;
                 }
             };
-            let turn = self.long_writes.acquire_after(identity.tenant(), merged).await;
-            if let Some((reader, _)) = &store {
-                wait_for_store(reader).await;
-            }
+            let turn = self.long_writes.acquire_after(identity.tenant(), merged()).await;
+            // Another user can have deleted keys of the same ranges meanwhile.
+            merged().await;
             turn
         };
         let turn = timeout(self.request_timeout, turn).await.map_err(|_elapsed| Unavailable::TooManyRequests)??;

@@ -202,10 +202,20 @@ fn garbage_in(reader: &Reader, ranges: &[KeyRange]) -> i64 {
 
 /// Whether the keys that a user other than root may change have too much garbage.
 pub(crate) fn has_much_garbage(reader: &Reader, identity: &Identity) -> bool {
-    let has_much = |rights: &Rights| {
-        !rights.is_all() && rights.measure_changeable(|range| reader.garbage_within(range)) >= OWN_GARBAGE_MAX
+    reader.garbage() >= GARBAGE_MAX && own_garbage(reader, identity) >= OWN_GARBAGE_MAX
+}
+
+/// Whether a write of a user other than root scans noticeable garbage in its `ranges`, or can add to such garbage.
+pub(crate) fn meets_garbage(reader: &Reader, identity: &Identity, ranges: &[KeyRange]) -> bool {
+    garbage_in(reader, ranges).max(own_garbage(reader, identity)) >= SCANNED_GARBAGE_MAX
+}
+
+/// The garbage among the keys that a user may change. It is zero for root.
+fn own_garbage(reader: &Reader, identity: &Identity) -> i64 {
+    let measure = |rights: &Rights| {
+        if rights.is_all() { 0 } else { rights.measure_changeable(|range| reader.garbage_within(range)) }
     };
-    reader.garbage() >= GARBAGE_MAX && reader.auth().present_rights(identity).is_ok_and(has_much)
+    reader.auth().present_rights(identity).map_or(0, measure)
 }
 
 /// Approximate size of the answer to a range.
@@ -392,6 +402,27 @@ mod tests {
         assert_eq!(garbage(&[&even]), 0);
         drop(handle);
         node.stop().await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn a_write_meets_only_the_garbage_of_its_ranges_and_of_its_user() {
+        for (prefix, is_own) in [("/eve/", true), ("/other/", false)] {
+            let directory = tempfile::tempdir().unwrap();
+            let node = testing::start(directory.path().join("a")).await;
+            let (handle, range) = (node.handle(), KeyRange::prefix(prefix.into()));
+            for part in 0..100 {
+                let success = (0..100).map(|key| Op::Put(put(format!("{prefix}{part}.{key}"), b"", LeaseId::NONE)));
+                let txn = TxnRequest { success: success.collect(), ..TxnRequest::default() };
+                handle.txn(Identity::default(), txn).await.unwrap();
+            }
+            handle.context().consensus.flush().await.unwrap();
+            handle.delete(Identity::default(), DeleteRequest { range: range.clone(), prev_kv: false }).await.unwrap();
+            let eve = testing::enable_auth(&handle).await;
+            let meets = |ranges: &[KeyRange]| meets_garbage(&handle.context().reader, &eve, ranges);
+            assert_eq!([meets(&[]), meets(&[range])], [is_own, true]);
+            drop(handle);
+            node.stop().await.unwrap();
+        }
     }
 
     #[test]

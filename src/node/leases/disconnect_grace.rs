@@ -35,6 +35,22 @@ impl Sessions<'_> {
         DisconnectGrace { handle: self.handle.plain(), identity, lease, owner, number, seconds, is_waived: false }
     }
 
+    /// Whether the client of a stream may still renew its session.
+    fn may_renew(self, client: &Identity, lease: LeaseId) -> bool {
+        !AccessControl::is_withdrawn(client) && self.handle.auth().permit_renewal(client, lease).is_ok()
+    }
+
+    /// Whether a session has an open stream whose client may renew it. Other tasks run between the steps of the search.
+    async fn has_stream(self, session: &(LeaseId, String)) -> bool {
+        let streams = &self.handle.inner().session_streams;
+        loop {
+            if let Some(has_stream) = streams.has_permitted(session, |client| self.may_renew(client, session.0)) {
+                return has_stream;
+            }
+            tokio::task::yield_now().await;
+        }
+    }
+
     /// Shortens the remaining life of a session to `seconds`, until its next renewal. Never extends it.
     async fn end_in(self, identity: &Identity, (lease, owner): (LeaseId, String), seconds: i64) -> Result<(), Error> {
         // This member may be behind. Meanwhile authentication may be on, the client may have lost its rights, or the id may name another session.
@@ -81,7 +97,7 @@ impl DisconnectGrace {
     }
 
     fn is_permitted(&self, client: &Identity) -> bool {
-        !AccessControl::is_withdrawn(client) && self.handle.auth().permit_renewal(client, self.lease).is_ok()
+        self.handle.sessions().may_renew(client, self.lease)
     }
 }
 
@@ -93,13 +109,20 @@ impl Drop for DisconnectGrace {
         // The check of the rights gives the same result for a stream of the same client.
         let is_same = |other: &Identity| *other == self.identity && !AccessControl::is_withdrawn(other);
         let stays_open = || streams.has_permitted(&session, |other| is_same(other) || self.is_permitted(other));
-        if self.is_waived || stays_open() || !self.is_permitted(&self.identity) {
+        if self.is_waived || stays_open() == Some(true) || !self.is_permitted(&self.identity) {
             return;
         }
         let (handle, identity, lease, seconds) = (self.handle.clone(), self.identity.clone(), self.lease, self.seconds);
         tokio::spawn(async move {
+            let end = || {
+                Box::pin(async {
+                    if handle.sessions().has_stream(&session).await {
+                        return Ok(());
+                    }
+                    handle.sessions().end_in(&identity, session, seconds).await
+                })
+            };
             // If this fails the session ends with its TTL.
-            let end = || Box::pin(handle.sessions().end_in(&identity, session, seconds));
             if let Some(Err(error)) = handle.give_up_in_turn(identity.tenant().to_owned(), lease, end).await {
                 tracing::debug!(%error, lease = lease.get(), "could not shorten a session whose stream closed");
             }

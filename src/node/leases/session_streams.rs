@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use model::{Identity, LeaseId};
 use parking_lot::Mutex;
 
-/// Maximum number of other streams whose rights the member checks when a stream closes. Each check can examine the keys of the session.
+/// Maximum number of other streams whose rights the member checks in one step. Each check can examine the keys of the session.
 const CHECKS_MAX: usize = 4;
 
 /// The id of a session and its owner. Streams of an ended session must not count for that of another client with the same id.
@@ -38,19 +38,19 @@ impl OpenStreams {
         }
     }
 
-    /// Whether a session may have a stream whose client `is_permitted`. A stream that fails this check no longer counts, so it fails only once.
-    /// After [`CHECKS_MAX`] failures, the other streams count as open.
-    pub(crate) fn has_permitted(&self, session: &SessionKey, is_permitted: impl Fn(&Identity) -> bool) -> bool {
+    /// Whether a session has a stream whose client `is_permitted`. A stream that fails this check no longer counts, so it fails only once.
+    /// Returns `None` after [`CHECKS_MAX`] failures. The next call continues the search.
+    pub(crate) fn has_permitted(&self, session: &SessionKey, is_permitted: impl Fn(&Identity) -> bool) -> Option<bool> {
         // The checks run without the lock, because the streams of all tenants need it.
         let first = || self.clients.lock().get(session)?.first_key_value().map(|(at, client)| (*at, client.clone()));
         for _ in 0..CHECKS_MAX {
-            let Some((number, client)) = first() else { return false };
+            let Some((number, client)) = first() else { return Some(false) };
             if is_permitted(&client) {
-                return true;
+                return Some(true);
             }
             self.closed(session, number);
         }
-        first().is_some()
+        None
     }
 }
 
@@ -63,7 +63,7 @@ mod tests {
     #[test]
     fn one_search_checks_few_streams_and_holds_no_lock_meanwhile() {
         let (streams, session) = (OpenStreams::default(), (LeaseId::new(1), String::new()));
-        for _ in 0..2 * CHECKS_MAX {
+        for _ in 0..=CHECKS_MAX {
             streams.opened(session.clone(), Identity::default());
         }
         let checks = Cell::new(0);
@@ -72,9 +72,9 @@ mod tests {
             checks.set(checks.get() + 1);
             false
         };
-        assert!(streams.has_permitted(&session, |_| true));
-        assert_eq!((streams.has_permitted(&session, refuse), checks.get()), (true, CHECKS_MAX));
-        assert_eq!((streams.has_permitted(&session, refuse), checks.get()), (false, 2 * CHECKS_MAX));
+        assert_eq!(streams.has_permitted(&session, |_| true), Some(true));
+        assert_eq!((streams.has_permitted(&session, refuse), checks.get()), (None, CHECKS_MAX));
+        assert_eq!((streams.has_permitted(&session, refuse), checks.get()), (Some(false), CHECKS_MAX + 1));
         assert!(streams.clients.lock().is_empty());
     }
 }

@@ -24,7 +24,7 @@ use model::KeyRange;
 use node::Claimable;
 use percent_encoding::percent_decode_str;
 use recipes::names::{Namespace, SessionId, check_name, escape};
-use recipes::{ClaimRecord, ResourceKind};
+use recipes::{ClaimRecord, ResourceKind, lists_keys};
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -60,6 +60,9 @@ impl Resource {
         check_name(name)?;
         if namespace.is_verbatim() && !kind.may_be_verbatim() {
             return Err(Problem::invalid(format!("there are no {} in namespace \"-\"", kind.folder())));
+        }
+        if namespace.is_verbatim() && lists_keys(format!("{name}/").as_bytes()) {
+            return Err(Problem::invalid("this prefix is reserved for the records of claims: choose another name"));
         }
         if name.starts_with('/') && !namespace.is_verbatim() {
             let mut detail = "a name does not begin with \"/\"".to_owned();
@@ -195,6 +198,13 @@ mod tests {
         assert_eq!(named("default", ResourceKind::Locks, "orders").prefix(), "/default/locks/orders/");
         let verbatim = named("-", ResourceKind::Locks, "/my/app");
         assert_eq!((verbatim.etcd_name().as_str(), verbatim.url()), ("/my/app", "/v1/ns/-/locks/%2Fmy%2Fapp".into()));
+    }
+
+    #[test]
+    fn no_lock_has_its_keys_among_the_records_of_claims() {
+        for name in ["/a/_meta/rw-locks/x", "/a/_meta/lock-sets"] {
+            assert!(Resource::new(Namespace::parse("-").unwrap(), ResourceKind::Locks, name).is_err(), "{name}");
+        }
     }
 
     /// A user of etcd would otherwise get another lock without noticing.

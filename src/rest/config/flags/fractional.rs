@@ -24,6 +24,7 @@ pub(crate) fn choose<'v>(operands: &'v [Value], scope: Scope<'v, '_>) -> RuleVal
         [key, parts @ ..] if !key.is_array() => (scope.copy(apply_rule(key, scope)?)?, parts),
         parts => {
             scope.count_work(&scope.context["targetingKey"])?;
+            scope.count_work(&scope.context["$flagd"]["flagKey"])?;
             (own_key(scope.context), parts)
         }
     };
@@ -154,10 +155,13 @@ mod tests {
     }
 
     #[test]
-    fn a_long_targeting_key_counts_as_work() {
-        let client = json!({"$flagd": {"flagKey": "f"}, "targetingKey": "x".repeat(60_000)});
-        let (operands, work) = ([json!(["on"])], Cell::default());
-        assert!((0..100).any(|_| choose(&operands, Scope::new(&client, &work)).is_err()));
+    fn a_long_targeting_key_or_flag_name_counts_as_work() {
+        let long = "x".repeat(60_000);
+        for (flag, key) in [("f", &*long), (&*long, "a")] {
+            let client = json!({"$flagd": {"flagKey": flag}, "targetingKey": key});
+            let (operands, work) = ([json!(["on"])], Cell::default());
+            assert!((0..100).any(|_| choose(&operands, Scope::new(&client, &work)).is_err()));
+        }
     }
 
     #[test]

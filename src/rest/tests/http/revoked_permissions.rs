@@ -241,12 +241,13 @@ async fn a_stream_neither_renews_nor_ends_a_session_that_its_client_has_lost() {
 }
 
 #[tokio::test]
-async fn the_stream_of_a_client_without_the_rights_does_not_keep_a_session() {
+async fn the_streams_of_a_client_without_the_rights_do_not_keep_a_session() {
     let (member, ..) = with_guest().await;
     let (handle, owner) = (member.handle(), Identity::cluster());
     let [lease, _] = two_leases(&member, &owner).await;
     attach(&member, "/default/locks/l/1", lease).await;
-    let [own, other] = [owner, guest_of(&member)].map(|client| handle.sessions().disconnect_grace(client, lease, 0));
+    let open = |client| handle.sessions().disconnect_grace(client, lease, 0);
+    let (own, other) = (open(owner), [(); 20].map(|()| open(guest_of(&member))));
     attach(&member, "/alice/locks/l/1", lease).await;
     drop(own);
     let deadline = Instant::now() + PATIENCE;
