@@ -62,7 +62,7 @@ impl Resource {
             return Err(Problem::invalid(format!("there are no {} in namespace \"-\"", kind.folder())));
         }
         if namespace.is_verbatim() && lists_keys(format!("{name}/").as_bytes()) {
-            return Err(Problem::invalid("this prefix is reserved for the records of claims: choose another name"));
+            return Err(Problem::invalid("Quorate stores its own lock data below this prefix: choose another name"));
         }
         if name.starts_with('/') && !namespace.is_verbatim() {
             let mut detail = "a name does not begin with \"/\"".to_owned();
