@@ -342,10 +342,7 @@ mod tests {
         let node = testing::start(directory.path().join("a")).await;
         let (handle, all) = (node.handle(), KeyRange::prefix("".into()));
         let (reader, root) = (&handle.context().reader, Identity::default);
-        for number in 0..GARBAGE_MAX {
-            handle.put(root(), PutRequest { key: number.to_string().into(), ..PutRequest::default() }).await.unwrap();
-        }
-        handle.context().consensus.flush().await.unwrap();
+        testing::store_many_keys(&handle, "/k/").await;
         let merged = || async { wait_for_merge(reader, &root(), std::slice::from_ref(&all), &Notify::new()).await };
         assert!(merged().now_or_never().is_some());
         handle.delete(root(), DeleteRequest { range: all.clone(), prev_kv: false }).await.unwrap();

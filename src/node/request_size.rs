@@ -30,7 +30,7 @@ pub(crate) const GARBAGE_MAX: i64 = if cfg!(test) { 5 } else { 200_000 };
 const OWN_GARBAGE_MAX: i64 = GARBAGE_MAX + GARBAGE_MAX / 2;
 
 /// Weight of the garbage that a short write may pass, in all its ranges together.
-const SCANNED_GARBAGE_MAX: i64 = 10_000;
+pub(crate) const SCANNED_GARBAGE_MAX: i64 = 10_000;
 
 /// Limit for the garbage and twice the live data in the ranges of one write, for users other than root. Each of them is below its own limit,
 /// but together they could take a second.
@@ -410,12 +410,7 @@ mod tests {
             let directory = tempfile::tempdir().unwrap();
             let node = testing::start(directory.path().join("a")).await;
             let (handle, range) = (node.handle(), KeyRange::prefix(prefix.into()));
-            for part in 0..100 {
-                let success = (0..100).map(|key| Op::Put(put(format!("{prefix}{part}.{key}"), b"", LeaseId::NONE)));
-                let txn = TxnRequest { success: success.collect(), ..TxnRequest::default() };
-                handle.txn(Identity::default(), txn).await.unwrap();
-            }
-            handle.context().consensus.flush().await.unwrap();
+            testing::store_many_keys(&handle, prefix).await;
             handle.delete(Identity::default(), DeleteRequest { range: range.clone(), prev_kv: false }).await.unwrap();
             let eve = testing::enable_auth(&handle).await;
             let meets = |ranges: &[KeyRange]| meets_garbage(&handle.context().reader, &eve, ranges);

@@ -75,6 +75,17 @@ pub(crate) async fn leading(node: Node) -> Node {
     node
 }
 
+/// Writes and flushes so many keys below `prefix` that a write notices their garbage after a delete.
+pub(crate) async fn store_many_keys(handle: &crate::Handle, prefix: &str) {
+    use model::{Identity, Op, PutRequest, TxnRequest};
+    for part in 0..crate::request_size::SCANNED_GARBAGE_MAX / 100 {
+        let put = |key| Op::Put(PutRequest { key: format!("{prefix}{part}.{key}").into(), ..PutRequest::default() });
+        let txn = TxnRequest { success: (0..100).map(put).collect(), ..TxnRequest::default() };
+        handle.txn(Identity::default(), txn).await.unwrap();
+    }
+    handle.context().consensus.flush().await.unwrap();
+}
+
 /// Enables authentication. Returns a user who may read and write below `/eve/`.
 pub(crate) async fn enable_auth(handle: &crate::Handle) -> model::Identity {
     use model::{Access, AuthCommand, Identity, KeyRange, Permission, ROOT};
