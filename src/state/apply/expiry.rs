@@ -9,7 +9,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use model::{Identity, KeyRange, KeyValue, LeaseId, PutRequest, Rejection, Rights, namespace_of};
+use model::{Identity, KeyRange, KeyValue, LeaseId, Rejection, Rights, namespace_of};
 use recipes::{ClaimRecord, LockDelay, ResourceKind, contender_key, sync};
 
 use crate::apply::queues::{LINE_WEIGHT_MAX, Line, Queues, scan_weight};
@@ -23,6 +23,9 @@ const DELAYED_LOCKS_MAX: usize = 10_000;
 
 /// Maximum size in bytes of the keys of the claims that are examined for the lock delay. Further locks are free at once.
 const DELAYED_KEY_BYTES_MAX: usize = 2 * 1024 * 1024;
+
+/// Maximum size in bytes of the values that delayed locks keep. Further locks stay taken without their values.
+const DELAYED_VALUE_BYTES_MAX: usize = 2 * 1024 * 1024;
 
 /// Maximum number of keys that are examined as the record of a session. Clients can attach others with similar names.
 const SESSION_RECORDS_MAX: usize = 16;
@@ -46,7 +49,7 @@ const LONG_LINES_WEIGHT: i64 = LINE_WEIGHT_MAX / 25;
 /// A member estimates both before it proposes the command. But a single write can lengthen the ends of all leases that wait behind it.
 pub(crate) const SHORT_END_WEIGHT: i64 = LINE_WEIGHT_MAX / 200;
 
-/// Maximum weight of an expired session and all lines that its end examines.
+/// Maximum weight of an expired session and all lines that its end examines. The session counts twice, because its locks are rewritten.
 const EXAMINED_WEIGHT_MAX: i64 = LINE_WEIGHT_MAX / 4;
 
 /// Weight of the search for a line. The end of a session examines at most 2,000 lines.
@@ -100,7 +103,10 @@ fn delete_all<'k>(
 ) -> Result<(), ReadError> {
     let keys = keys.into_iter();
     batch.reserve(keys.size_hint().0);
-    lookup::for_each(batch.view(), keys, |kv| end(batch, kv, succession))
+    lookup::for_each(batch.view(), keys, |kv| {
+        end(batch, kv, succession);
+        Ok(())
+    })
 }
 
 /// Ends the leases whose own key the command has deleted or moved, and deletes their other keys. `identity` and `rights` are
@@ -195,15 +201,11 @@ fn examine<'q>(
 }
 
 /// Deletes a key of an ending lease. A leadership passes to its successor instead, if there is one.
-fn end(batch: &mut WriteBatch<'_>, kv: KeyValue, succession: &Succession) -> Result<(), ReadError> {
+fn end(batch: &mut WriteBatch<'_>, kv: KeyValue, succession: &Succession) {
     match succession.get(&kv.key).copied() {
-        Some(lease) => {
-            let value = sync::leadership(lease, batch.now_ms());
-            batch.put(&PutRequest { key: kv.key, value, lease, ..PutRequest::default() })?;
-        }
+        Some(lease) => batch.replace_live(kv, sync::leadership(lease, batch.now_ms()), lease),
         None => batch.delete_live(kv),
     }
-    Ok(())
 }
 
 /// Deletes the keys of an expired lease, except the locks that stay taken. They move to the lease `stay`.
@@ -219,26 +221,28 @@ pub(crate) fn expire(
         keys.push(kv);
         Ok(())
     })?;
-    let for_lines = EXAMINED_WEIGHT_MAX - batch.leases().read().size(lease).weight();
+    let for_lines = EXAMINED_WEIGHT_MAX - 2 * batch.leases().read().size(lease).weight();
     let for_candidates = for_lines.min(CANDIDATES_WEIGHT_MAX);
     let mut unused = for_candidates;
     let succession = succession(batch, queues, attached, &mut unused)?;
     let staying = held(batch, queues, &delay, lease, &keys, for_lines - for_candidates + unused)?;
-    if staying.is_empty() {
-        return keys.into_iter().try_for_each(|kv| end(batch, kv, &succession));
+    if !staying.is_empty() {
+        if batch.lease_ttl(stay).is_some() {
+            return Err(Rejection::LeaseExists.into());
+        }
+        // The owner of the session may free its locks early.
+        let owner = batch.leases().read().info(lease).map(|expired| expired.owner).unwrap_or_default();
+        batch.grant_lease(stay, delay.seconds.into(), None, &owner);
     }
-    if batch.lease_ttl(stay).is_some() {
-        return Err(Rejection::LeaseExists.into());
-    }
-    // The owner of the session may free its locks early.
-    let owner = batch.leases().read().info(lease).map(|expired| expired.owner).unwrap_or_default();
-    batch.grant_lease(stay, delay.seconds.into(), None, &owner);
+    batch.reserve(keys.len());
+    let mut value_bytes = 0;
     for kv in keys {
         if staying.contains(&kv.key) {
-            let value = recipes::ended(&kv.value);
-            batch.put(&PutRequest { key: kv.key, value, lease: stay, ..PutRequest::default() })?;
+            value_bytes += kv.value.len();
+            let value = recipes::ended(if value_bytes <= DELAYED_VALUE_BYTES_MAX { &kv.value } else { b"" });
+            batch.replace_live(kv, value, stay);
         } else {
-            end(batch, kv, &succession)?;
+            end(batch, kv, &succession);
         }
     }
     Ok(())

@@ -415,6 +415,12 @@ impl<'a> WriteBatch<'a> {
         self.push(delete_event(victim, self.revision()));
     }
 
+    /// Replaces the value and the lease of the key with this present version.
+    pub(crate) fn replace_live(&mut self, present: KeyValue, value: Bytes, lease: LeaseId) {
+        let put = PutRequest { key: present.key.clone(), value, lease, ..PutRequest::default() };
+        self.push(put_event(&put, Some(present), self.revision()));
+    }
+
     /// The keys for [`recipes::Ledger::read`], in memory that may be kept. Refuses to read too much.
     pub(crate) fn read(&self, range: &KeyRange, limit: usize, bytes_max: usize) -> Result<Vec<KeyValue>, ReadError> {
         let (mut copies, mut kvs, mut bytes) = (Copies::default(), Vec::new(), 0);

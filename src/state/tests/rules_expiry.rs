@@ -295,6 +295,19 @@ fn claims_in_lines_that_are_too_long_to_read_stay_for_the_lock_delay() {
 }
 
 #[test]
+fn locks_stay_without_their_values_beyond_a_limited_size() {
+    let mut rig = Rig::in_memory();
+    // Each has 4 KiB.
+    let (name, value) = (|number| format!("/a/locks/{number:03}/1"), format!(r#"{{"meta":"{:4085}"}}"#, ""));
+    rig.apply([open(1, DELAYED)]);
+    rig.apply((0..=512).map(|number| Command::Put(PutRequest { lease: id(1), ..put_request(&name(number), &value) })));
+    rig.ok(expire(1, 99));
+    let [kept, bare] = [511, 512].map(|number| key(&rig, &name(number)).unwrap());
+    assert_eq!((kept.lease, kept.value), (id(99), recipes::ended(value.as_bytes())));
+    assert_eq!((bare.lease, bare.value), (id(99), recipes::ended(b"")));
+}
+
+#[test]
 fn the_keys_of_the_locks_that_stay_have_a_limited_size() {
     let mut rig = Rig::in_memory();
     // Each has 4 KiB.
@@ -377,7 +390,7 @@ fn short_lines_add_to_the_end_of_a_session_if_they_are_not_in_memory() {
 fn the_expiry_of_a_large_session_examines_no_lines() {
     let mut rig = Rig::in_memory();
     rig.apply([open(1, DELAYED), open(2, DELAYED), claim(1, &["x"]), claim(2, &["x"])]);
-    rig.apply((0..LINE_WEIGHT_MAX / 4).map(|number| put_leased(&format!("/a/kv/{number}"), 2)));
+    rig.apply((0..LINE_WEIGHT_MAX / 8).map(|number| put_leased(&format!("/a/kv/{number}"), 2)));
     rig.ok(expire(2, 99));
     assert_eq!(key(&rig, "/a/locks/x/2").unwrap().lease, id(99), "the waiting claim counts as held");
 }
