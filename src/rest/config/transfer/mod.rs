@@ -16,7 +16,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use model::{KeyRange, Revision, Right};
-use recipes::config::{Content, EditDraft, Item};
+use recipes::config::{Content, EditDraft, ITEMS_MAX, Item, WRITES_MAX};
 use recipes::json_memory;
 use recipes::names::Namespace;
 use serde::{Deserialize, Serialize};
@@ -410,6 +410,14 @@ impl CheckedSet {
             Ok::<_, Problem>((changes, present.writes_to(&content, &rest.written_by(caller))))
         };
         let (changes, writes) = rest.rendering.run(&set.namespace, bytes, compare).await?;
+        if writes.len() > WRITES_MAX {
+            let detail = format!(
+                "the import stopped before {}/{}, because it would create, replace or delete more than {ITEMS_MAX} items; \
+                 change this set in parts",
+                set.app, set.env
+            );
+            return Err(Problem::new(Kind::ConfigTooLarge, detail));
+        }
         let edited = if is_dry || writes.is_empty() {
             None
         } else {

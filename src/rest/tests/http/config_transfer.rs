@@ -1,6 +1,7 @@
 //! Export and import of configuration in each format.
 
 use http::Method;
+use recipes::config::ITEMS_MAX;
 use serde_json::{Value, json};
 
 use crate::support::{Client, Member, log_in, secured};
@@ -65,6 +66,23 @@ async fn an_import_adds_to_a_draft_or_replaces_it() {
     import("mode=replace").await;
     assert_eq!(draft().await, json!({"a": "1", "limits": {"cpu": 2}}));
     assert_eq!(client.get("/v1/configs:export?env=prod").await.expect(200), exported);
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn an_import_that_changes_too_many_items_names_the_set_also_in_a_dry_run() {
+    let member = Member::start().await;
+    let import = async |query: &str, name: &str, items: usize| {
+        let values: Value = (0..items).map(|number| (format!("{name}{number}"), 1)).collect();
+        let body = json!({"sets": [{"app": "shop", "env": "prod", "values": values}]});
+        member.client.post(&format!("/v1/configs:import?mode=replace{query}"), &body.to_string()).await
+    };
+    import("", "old", 1).await.expect(200);
+    import("&dry_run=true", "new", ITEMS_MAX - 1).await.expect(200);
+    for query in ["&dry_run=true", ""] {
+        let problem = import(query, "new", ITEMS_MAX).await.problem(409, "config-too-large");
+        assert!(problem["detail"].as_str().expect("a text").contains("shop/prod"), "{problem}");
+    }
     member.stop().await;
 }
 
