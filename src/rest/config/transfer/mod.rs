@@ -412,8 +412,8 @@ impl CheckedSet {
         let (changes, writes) = rest.rendering.run(&set.namespace, bytes, compare).await?;
         if writes.len() > WRITES_MAX {
             let detail = format!(
-                "the import stopped before {}/{}, because it would create, replace or delete more than {ITEMS_MAX} items; \
-                 change this set in parts",
+                "the import would change more than {ITEMS_MAX} items of {}/{}, so the member stopped before this set; delete \
+                 its old items first, or import its items in parts with mode=merge",
                 set.app, set.env
             );
             return Err(Problem::new(Kind::ConfigTooLarge, detail));
