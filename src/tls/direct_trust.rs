@@ -1,9 +1,11 @@
 //! Certificates that Go trusts and webpki refuses for their form: those with `CA:TRUE`, which `openssl req -x509` makes, and those of X.509 v1,
 //! which `openssl x509 -req` makes without extensions.
 //!
-//! These two kinds are checked here, all others by rustls. Guarantees that such a certificate is trusted only if it is itself one of the
-//! trusted authorities, or if one of them has signed it without an intermediate. Time, purpose, critical extensions and revocation count as
-//! for any certificate.
+//! This module checks these two kinds, and the certificates that are in the trusted file themselves. rustls checks all others. Guarantees that
+//! such a certificate is trusted only if it is in the trusted file, or if an authority in that file has signed it without an intermediate.
+//! Time, purpose, critical extensions and revocation count as for any certificate.
+//!
+//! webpki ignores the extensions of a trusted certificate. So this module also checks whether that certificate may sign others.
 
 use tokio_rustls::rustls::pki_types::{
     CertificateDer, CertificateRevocationListDer, SubjectPublicKeyInfoDer, UnixTime,
@@ -28,9 +30,18 @@ pub(crate) struct DirectTrust {
     pub(crate) revocation_lists: Vec<CertificateRevocationListDer<'static>>,
 }
 
-/// Whether a certificate is of a kind that is checked here.
-pub(crate) fn concerns(certificate: &CertificateDer<'_>) -> bool {
-    parse(certificate).is_ok_and(|certificate| certificate.is_ca() || certificate.version() == X509Version::V1)
+/// Whether a certificate may sign others, by the rules of RFC 5280, sections 4.2.1.3 and 4.2.1.9.
+pub(crate) fn may_sign(certificate: &CertificateDer<'_>) -> bool {
+    parse(certificate).is_ok_and(|certificate| is_signer(&certificate))
+}
+
+fn is_signer(certificate: &X509Certificate<'_>) -> bool {
+    let has_usage = certificate.key_usage().is_ok_and(|usage| usage.is_none_or(|usage| usage.value.key_cert_sign()));
+    has_form_of_authority(certificate) && has_usage
+}
+
+fn has_form_of_authority(certificate: &X509Certificate<'_>) -> bool {
+    certificate.is_ca() || certificate.version() == X509Version::V1
 }
 
 /// The public key of a certificate of X.509 v1, which rustls cannot read.
@@ -40,6 +51,31 @@ pub(crate) fn key_of_v1(certificate: &CertificateDer<'_>) -> Option<SubjectPubli
 }
 
 impl DirectTrust {
+    /// Whether a certificate is of a kind that is checked here.
+    pub(crate) fn concerns(&self, certificate: &CertificateDer<'_>) -> bool {
+        self.is_listed(certificate) || parse(certificate).is_ok_and(|certificate| has_form_of_authority(&certificate))
+    }
+
+    fn is_listed(&self, certificate: &CertificateDer<'_>) -> bool {
+        self.authorities.iter().any(|authority| authority.as_ref() == certificate.as_ref())
+    }
+
+    /// Whether a certificate may be an intermediate: no trusted authority with its issuer's name has `pathlen:0`.
+    pub(crate) fn permits_intermediate(&self, certificate: &CertificateDer<'_>) -> bool {
+        let Ok(parsed) = parse(certificate) else { return false };
+        let forbids = |authority: X509Certificate<'_>| {
+            let constraints = authority.basic_constraints().ok().flatten();
+            authority.subject().as_raw() == parsed.issuer().as_raw()
+                && constraints.is_some_and(|constraints| constraints.value.path_len_constraint == Some(0))
+        };
+        !self.authorities.iter().flat_map(parse).any(forbids)
+    }
+
+    /// Checks a certificate against all revocation lists, if there are several. webpki reads only the first list of an issuer.
+    pub(crate) fn check_further_lists(&self, certificate: &CertificateDer<'_>) -> Result<(), Error> {
+        if self.revocation_lists.len() > 1 { self.check_revocation(&parse(certificate)?) } else { Ok(()) }
+    }
+
     /// Checks a certificate.
     ///
     /// # Errors
@@ -49,8 +85,8 @@ impl DirectTrust {
         let parsed = parse(certificate)?;
         check_time(&parsed, now)?;
         check_extensions(&parsed, purpose)?;
-        let is_listed = self.authorities.iter().any(|authority| authority.as_ref() == certificate.as_ref());
-        if !is_listed && !self.authorities.iter().any(|authority| has_signed(authority, &parsed, now)) {
+        if !self.is_listed(certificate) && !self.authorities.iter().any(|authority| has_signed(authority, &parsed, now))
+        {
             return Err(CertificateError::UnknownIssuer.into());
         }
         self.check_revocation(&parsed)
@@ -115,14 +151,11 @@ fn check_extensions(certificate: &X509Certificate<'_>, purpose: Purpose) -> Resu
 /// counts, because only rustls checks these.
 fn has_signed(authority: &CertificateDer<'_>, certificate: &X509Certificate<'_>, now: UnixTime) -> bool {
     let Ok(authority) = parse(authority) else { return false };
-    let is_authority = authority.is_ca() || authority.version() == X509Version::V1;
-    let may_sign = authority.key_usage().is_ok_and(|usage| usage.is_none_or(|usage| usage.value.key_cert_sign()));
     let is_constrained = !matches!(authority.name_constraints(), Ok(None));
     let algorithm = &certificate.signature_algorithm.algorithm;
     let is_weak = *algorithm == OID_PKCS1_SHA1WITHRSA || *algorithm == OID_SHA1_WITH_RSA;
     authority.subject().as_raw() == certificate.issuer().as_raw()
-        && is_authority
-        && may_sign
+        && is_signer(&authority)
         && !is_constrained
         && !is_weak
         && check_time(&authority, now).is_ok()

@@ -13,7 +13,7 @@ use tokio_rustls::rustls::server::ParsedCertificate;
 use tokio_rustls::rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use tokio_rustls::rustls::{DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
 
-use crate::direct_trust::{DirectTrust, Purpose, concerns, key_of_v1};
+use crate::direct_trust::{DirectTrust, Purpose, key_of_v1};
 
 /// Maximum number of intermediate certificates that count. The search for a path can try all their orders.
 const INTERMEDIATES_MAX: usize = 5;
@@ -36,7 +36,7 @@ impl ServerCertVerifier for Servers {
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         let Some((usual, direct)) = &self.trusted else { return Ok(ServerCertVerified::assertion()) };
-        if !concerns(server) {
+        if !direct.concerns(server) {
             return usual.verify_server_cert(server, first_of(between), name, ocsp, now);
         }
         direct.check(server, Purpose::Serving, now)?;
@@ -104,8 +104,10 @@ impl ClientCertVerifier for Callers {
         between: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        if !concerns(caller) {
-            return self.usual.verify_client_cert(caller, first_of(between), now);
+        if !self.trusted.concerns(caller) {
+            let permitted = first_of(between).iter().filter(|one| self.trusted.permits_intermediate(one));
+            let verified = self.usual.verify_client_cert(caller, &permitted.cloned().collect::<Vec<_>>(), now)?;
+            return self.trusted.check_further_lists(caller).map(|()| verified);
         }
         self.trusted.check(caller, Purpose::Calling, now)?;
         Ok(ClientCertVerified::assertion())

@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use consensus::beside_other_tasks;
-use model::{Event, EventKind, KeyRange, LeaseId, RangeRequest, Revision};
+use model::{Event, EventKind, KeyRange, LeaseId, RangeRequest, Revision, namespace_of};
 use recipes::{Place, Queue, SemaphoreLimit, sharers};
 use state::{DataSize, PrefixSearch, ReadError, Reader};
 
@@ -152,7 +152,8 @@ impl LocalContenders {
         self.room < 0
     }
 
-    /// Returns the prefixes that each user has to give up to keep within [`USER_WEIGHT_MAX`]: those of the heaviest lines.
+    /// Returns the prefixes that each user has to give up to keep within [`USER_WEIGHT_MAX`]. Each is that of the heaviest line in the
+    /// heaviest namespace, so the writers of a shared namespace end the waits there first.
     pub(crate) fn take_excess(&mut self) -> BTreeMap<String, BTreeSet<Bytes>> {
         let mut by_user = BTreeMap::<&String, Vec<(i64, &Bytes)>>::new();
         for (prefix, line) in &self.by_prefix {
@@ -163,8 +164,17 @@ impl LocalContenders {
         let (mut excess, mut heaviest) = (BTreeMap::<String, BTreeSet<Bytes>>::new(), 0);
         for (user, mut lines) in by_user {
             let mut total: i64 = lines.iter().map(|(weight, _)| weight).sum();
-            lines.sort_by_key(|(weight, _)| Reverse(*weight));
-            for (weight, prefix) in lines {
+            lines.sort_unstable();
+            // The rank of a line is the weight of its namespace without the heavier lines.
+            let mut by_namespace = BTreeMap::<Option<&[u8]>, i64>::new();
+            let ranked = lines.into_iter().map(|(weight, prefix)| {
+                let rank = by_namespace.entry(namespace_of(prefix).map(|(name, _)| name)).or_default();
+                *rank += weight;
+                (Reverse(*rank), weight, prefix)
+            });
+            let mut ranked: Vec<_> = ranked.collect();
+            ranked.sort_unstable();
+            for (_, weight, prefix) in ranked {
                 if total <= USER_WEIGHT_MAX {
                     break;
                 }

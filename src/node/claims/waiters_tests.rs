@@ -308,6 +308,20 @@ async fn a_key_joins_all_its_lines_among_similar_ones() {
 }
 
 #[tokio::test]
+async fn many_short_lines_of_one_namespace_end_no_wait_in_a_longer_line_of_another() {
+    let (mut rig, _handle, mut waiters) = prepare();
+    let own = wait_in(&mut rig, &mut waiters, "/own/x/", "a");
+    waiters.follow(&rig.put("/own/x/large".to_owned(), USER_WEIGHT_MAX / 8));
+    let prefixes: Vec<_> = (0..10).map(|nth| format!("/shared/{nth}/")).collect();
+    let shared: Vec<_> = prefixes.iter().map(|prefix| wait_in(&mut rig, &mut waiters, prefix, "a")).collect();
+    for prefix in prefixes {
+        waiters.follow(&rig.put(format!("{prefix}large"), USER_WEIGHT_MAX / 10));
+    }
+    assert!(!own.is_closed());
+    assert!(shared.iter().any(ClaimWatch::is_closed));
+}
+
+#[tokio::test]
 async fn lines_that_grow_beyond_the_limit_end_the_heaviest_waits_of_their_user_alone() {
     for is_missed in [false, true] {
         let (mut rig, _handle, mut waiters) = prepare();

@@ -28,11 +28,17 @@ pub(crate) struct Authority {
 
 impl Authority {
     pub(crate) fn new() -> Self {
+        Self::with(|_| {})
+    }
+
+    /// An authority with parameters that `change` has changed.
+    pub(crate) fn with(change: impl FnOnce(&mut CertificateParams)) -> Self {
         let folder = TempDir::new().expect("a folder");
         let mut params = CertificateParams::new(vec!["localhost".to_owned()]).expect("a name");
         params.distinguished_name.push(DnType::CommonName, "ca");
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
+        change(&mut params);
         let key = KeyPair::generate().expect("a key");
         let certificate = params.self_signed(&key).expect("an authority");
         fs::write(folder.path().join("ca.pem"), certificate.pem()).expect("written");

@@ -1,10 +1,10 @@
 //! Tests of certificates with `CA:TRUE` and of X.509 v1: the same ones are trusted as in Go.
 
-use std::io;
 use std::path::Path;
 use std::sync::Arc;
+use std::{fs, io};
 
-use rcgen::{BasicConstraints, CertificateParams, ExtendedKeyUsagePurpose, IsCa};
+use rcgen::{BasicConstraints, CertificateParams, ExtendedKeyUsagePurpose, IsCa, KeyUsagePurpose};
 use tokio::io::duplex;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::crypto::ring;
@@ -57,6 +57,63 @@ async fn an_authority_that_another_one_signed_is_checked_like_any_certificate() 
         assert_refused(connect(ours.server("good", callers()), ours.client(Some(name)), "localhost").await, reason);
     }
     assert_refused(connect(ours.server("expired", callers()), ours.client(None), "localhost").await, "Expired");
+}
+
+#[tokio::test]
+async fn a_trusted_certificate_that_may_not_sign_is_valid_only_itself() {
+    let changes: [fn(&mut CertificateParams); 3] = [
+        |params| params.is_ca = IsCa::ExplicitNoCa,
+        |params| params.is_ca = IsCa::NoCa,
+        |params| params.key_usages = vec![KeyUsagePurpose::DigitalSignature],
+    ];
+    for change in changes {
+        let pinned = Authority::with(change);
+        pinned.sign("root", 1, Validity::Now);
+        let server = |name| pinned.server(name, pinned.certified());
+        connect(server("ca"), pinned.client(Some("ca")), "localhost").await.expect("it is in the file");
+        assert_refused(connect(server("ca"), pinned.client(Some("root")), "localhost").await, "AlertReceived");
+        assert_refused(connect(server("root"), pinned.client(Some("ca")), "localhost").await, "InvalidCertificate");
+    }
+}
+
+#[tokio::test]
+async fn a_trusted_certificate_does_not_hide_an_authority_with_the_same_name() {
+    let (pinned, ours) = (Authority::with(|params| params.is_ca = IsCa::ExplicitNoCa), Authority::new());
+    ours.sign("anna", 1, Validity::Now);
+    let both = [&pinned, &ours].map(|one| fs::read(one.path("ca.pem")).expect("a file"));
+    fs::write(ours.path("ca.pem"), both.concat()).expect("written");
+    connect(ours.server("anna", ours.certified()), ours.client(Some("anna")), "localhost").await.expect("signed");
+}
+
+#[tokio::test]
+async fn an_authority_with_a_path_length_of_zero_permits_no_intermediate() {
+    for length in [0, 1] {
+        let ours = Authority::with(|params| params.is_ca = IsCa::Ca(BasicConstraints::Constrained(length)));
+        ours.sign("server", 1, Validity::Now);
+        ours.sign_by_intermediate("anna", 1);
+        let outcome = connect(ours.server("server", ours.certified()), ours.client(Some("anna")), "localhost").await;
+        assert_eq!(outcome.is_ok(), length > 0, "{outcome:?}");
+    }
+}
+
+#[tokio::test]
+async fn each_revocation_list_of_an_authority_counts() {
+    let ours = Authority::new();
+    for (serial, name) in (1..).zip(["first", "second", "good"]) {
+        ours.sign(name, serial, Validity::Now);
+    }
+    let lists = [1, 2].map(|serial| {
+        ours.revoke(&[serial]);
+        fs::read(ours.path("crl.pem")).expect("a file")
+    });
+    fs::write(ours.path("crl.pem"), lists.concat()).expect("written");
+    let callers =
+        Callers::Certified { trusted_ca: ours.path("ca.pem"), crl: Some(ours.path("crl.pem")), allowed: Vec::new() };
+    let call = |name| connect(ours.server("good", callers.clone()), ours.client(Some(name)), "localhost");
+    call("good").await.expect("not revoked");
+    for name in ["first", "second"] {
+        assert_refused(call(name).await, "CertificateRevoked");
+    }
 }
 
 /// Performs the handshake of a caller with a certificate of X.509 v1. Go's clients can use such a certificate, and
