@@ -283,8 +283,11 @@ fn certificates_are_given_or_made() {
     let given = ["--cert-file=a", "--key-file=b", "--trusted-ca-file=c", "--client-cert-auth", https];
     let given = settings(&given).unwrap().client_tls.expect("TLS");
     assert_eq!((given.cert, given.key), ("a".into(), "b".into()));
-    let callers = ::tls::Callers::Certified { trusted_ca: "c".into(), crl: None, allowed: Vec::new() };
+    let callers =
+        ::tls::Callers::Certified { trusted_ca: "c".into(), crl: None, allowed: Vec::new(), names_user: true };
     assert_eq!(given.callers, callers);
+    let unnamed = settings(&["--cert-file=a", "--key-file=b", "--trusted-ca-file=c", https]).unwrap().client_tls;
+    assert!(matches!(unnamed.expect("TLS").callers, ::tls::Callers::Certified { names_user: false, .. }));
     let folder = tempfile::tempdir().unwrap();
     let data_dir = format!("--data-dir={}", folder.path().display());
     let peer = "--initial-advertise-peer-urls=https://127.0.0.1:2";

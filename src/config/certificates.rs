@@ -160,7 +160,12 @@ impl TlsFlags {
         let crl = self.client_crl_file.clone();
         let allowed: Vec<_> = self.client_cert_allowed_hostname.clone().map(CertifiedName::Host).into_iter().collect();
         match &self.trusted_ca_file {
-            Some(trusted_ca) => Ok(Callers::Certified { trusted_ca: trusted_ca.clone(), crl, allowed }),
+            Some(trusted_ca) => Ok(Callers::Certified {
+                trusted_ca: trusted_ca.clone(),
+                crl,
+                allowed,
+                names_user: self.client_cert_auth,
+            }),
             None => {
                 ensure!(!self.client_cert_auth, "--client-cert-auth needs --trusted-ca-file");
                 ensure!(crl.is_none(), "--client-crl-file needs --trusted-ca-file");

@@ -8,8 +8,7 @@ use x509_parser::prelude::{FromDer, X509Certificate};
 use crate::TlsError;
 
 /// The common name in the subject of a certificate in DER, if it has one that is not empty. Of several, the last counts, as in Go.
-#[must_use]
-pub fn common_name(certificate: &[u8]) -> Option<String> {
+pub(crate) fn common_name(certificate: &[u8]) -> Option<String> {
     let (_, certificate) = X509Certificate::from_der(certificate).ok()?;
     let name = certificate.subject().iter_common_name().last()?.as_str().ok()?;
     Some(name.to_owned()).filter(|name| !name.is_empty())

@@ -117,6 +117,6 @@ fn trusted(
     provider: &Arc<CryptoProvider>,
 ) -> Result<(Arc<WebPkiServerVerifier>, DirectTrust), TlsError> {
     let usual = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), Arc::clone(provider)).build();
-    let direct = DirectTrust { authorities: certificates(path)?, ..DirectTrust::default() };
+    let direct = DirectTrust::new(certificates(path)?);
     Ok((usual.map_err(|error| unusable(path, error))?, direct))
 }

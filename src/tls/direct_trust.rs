@@ -5,12 +5,17 @@
 //! such a certificate is trusted only if it is in the trusted file, or if an authority in that file has signed it without an intermediate.
 //! Time, purpose, critical extensions and revocation count as for any certificate.
 //!
-//! webpki ignores the extensions of a trusted certificate. So this module also checks whether that certificate may sign others.
+//! webpki ignores the dates and the extensions of a trusted certificate, and the key usage of an intermediate. It reads only one revocation
+//! list of each issuer. So this module also checks each issuer of a chain that rustls has accepted.
 
+use std::collections::BTreeSet;
+
+use tokio_rustls::rustls::crypto::CryptoProvider;
 use tokio_rustls::rustls::pki_types::{
-    CertificateDer, CertificateRevocationListDer, SubjectPublicKeyInfoDer, UnixTime,
+    CertificateDer, CertificateRevocationListDer, SubjectPublicKeyInfoDer, TrustAnchor, UnixTime,
 };
 use tokio_rustls::rustls::{CertificateError, Error};
+use webpki::{EndEntityCert, KeyUsage, VerifiedPath, anchor_from_trusted_cert};
 use x509_parser::oid_registry::{OID_PKCS1_SHA1WITHRSA, OID_SHA1_WITH_RSA};
 use x509_parser::prelude::{
     ASN1Time, CertificateRevocationList, FromDer, ParsedExtension, X509Certificate, X509Version,
@@ -24,20 +29,13 @@ pub(crate) enum Purpose {
 }
 
 /// The authorities that are trusted, and the certificates that they have revoked.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct DirectTrust {
-    pub(crate) authorities: Vec<CertificateDer<'static>>,
-    pub(crate) revocation_lists: Vec<CertificateRevocationListDer<'static>>,
-}
-
-/// Whether a certificate may sign others, by the rules of RFC 5280, sections 4.2.1.3 and 4.2.1.9.
-pub(crate) fn may_sign(certificate: &CertificateDer<'_>) -> bool {
-    parse(certificate).is_ok_and(|certificate| is_signer(&certificate))
-}
-
-fn is_signer(certificate: &X509Certificate<'_>) -> bool {
-    let has_usage = certificate.key_usage().is_ok_and(|usage| usage.is_none_or(|usage| usage.value.key_cert_sign()));
-    has_form_of_authority(certificate) && has_usage
+    authorities: Vec<CertificateDer<'static>>,
+    /// The name and the key of each of these authorities, in the same order.
+    anchors: Vec<TrustAnchor<'static>>,
+    /// The issuer and the serial number of each revoked certificate.
+    revoked: BTreeSet<(Vec<u8>, Vec<u8>)>,
 }
 
 fn has_form_of_authority(certificate: &X509Certificate<'_>) -> bool {
@@ -51,6 +49,21 @@ pub(crate) fn key_of_v1(certificate: &CertificateDer<'_>) -> Option<SubjectPubli
 }
 
 impl DirectTrust {
+    /// Trusts the usable ones of these authorities.
+    pub(crate) fn new(authorities: Vec<CertificateDer<'static>>) -> Self {
+        let with_anchor = |one: CertificateDer<'static>| Some((anchor_from_trusted_cert(&one).ok()?.to_owned(), one));
+        let (anchors, authorities) = authorities.into_iter().filter_map(with_anchor).unzip();
+        Self { authorities, anchors, revoked: BTreeSet::new() }
+    }
+
+    /// Refuses the certificates of a revocation list from now on.
+    pub(crate) fn revoke(&mut self, list: &CertificateRevocationListDer<'_>) -> Result<(), Error> {
+        let (_, list) = CertificateRevocationList::from_der(list).map_err(|_| CertificateError::BadEncoding)?;
+        let serials = list.iter_revoked_certificates().map(|one| one.raw_serial().to_vec());
+        self.revoked.extend(serials.map(|serial| (list.issuer().as_raw().to_vec(), serial)));
+        Ok(())
+    }
+
     /// Whether a certificate is of a kind that is checked here.
     pub(crate) fn concerns(&self, certificate: &CertificateDer<'_>) -> bool {
         self.is_listed(certificate) || parse(certificate).is_ok_and(|certificate| has_form_of_authority(&certificate))
@@ -60,20 +73,45 @@ impl DirectTrust {
         self.authorities.iter().any(|authority| authority.as_ref() == certificate.as_ref())
     }
 
-    /// Whether a certificate may be an intermediate: no trusted authority with its issuer's name has `pathlen:0`.
-    pub(crate) fn permits_intermediate(&self, certificate: &CertificateDer<'_>) -> bool {
-        let Ok(parsed) = parse(certificate) else { return false };
-        let forbids = |authority: X509Certificate<'_>| {
-            let constraints = authority.basic_constraints().ok().flatten();
-            authority.subject().as_raw() == parsed.issuer().as_raw()
-                && constraints.is_some_and(|constraints| constraints.value.path_len_constraint == Some(0))
+    /// Checks that a certificate is not revoked, and has a chain in which each issuer may sign.
+    pub(crate) fn check_chain(
+        &self,
+        certificate: &CertificateDer<'_>,
+        between: &[CertificateDer<'_>],
+        (purpose, now): (Purpose, UnixTime),
+        provider: &CryptoProvider,
+    ) -> Result<(), Error> {
+        self.check_revocation(&parse(certificate)?)?;
+        let may_sign = |issuer: &CertificateDer<'_>, below| {
+            parse(issuer).is_ok_and(|issuer| self.may_sign(&issuer, below, purpose, now))
         };
-        !self.authorities.iter().flat_map(parse).any(forbids)
+        let check_issuers = |path: &VerifiedPath<'_>| {
+            let length = path.intermediate_certificates().count();
+            // A renewed authority can be in the file twice.
+            let mut roots = self.anchors.iter().zip(&self.authorities).filter(|(anchor, _)| *anchor == path.anchor());
+            let is_valid = path.intermediate_certificates().enumerate().all(|(below, one)| may_sign(&one.der(), below))
+                && roots.any(|(_, root)| may_sign(root, length));
+            if is_valid { Ok(()) } else { Err(webpki::Error::UnknownIssuer) }
+        };
+        let usage = match purpose {
+            Purpose::Serving => KeyUsage::server_auth(),
+            Purpose::Calling => KeyUsage::client_auth(),
+        };
+        let algorithms = provider.signature_verification_algorithms.all;
+        let end = EndEntityCert::try_from(certificate).map_err(|_| CertificateError::BadEncoding)?;
+        let path = end.verify_for_usage(algorithms, &self.anchors, between, now, usage, None, Some(&check_issuers));
+        path.map(|_| ()).map_err(|_| CertificateError::UnknownIssuer.into())
     }
 
-    /// Checks a certificate against all revocation lists, if there are several. webpki reads only the first list of an issuer.
-    pub(crate) fn check_further_lists(&self, certificate: &CertificateDer<'_>) -> Result<(), Error> {
-        if self.revocation_lists.len() > 1 { self.check_revocation(&parse(certificate)?) } else { Ok(()) }
+    /// Whether a certificate may sign a chain with this number of intermediates `below` it (RFC 5280, section 6.1.4).
+    fn may_sign(&self, issuer: &X509Certificate<'_>, below: usize, purpose: Purpose, now: UnixTime) -> bool {
+        let length_max = issuer.basic_constraints().ok().flatten().and_then(|one| one.value.path_len_constraint);
+        has_form_of_authority(issuer)
+            && issuer.key_usage().is_ok_and(|usage| usage.is_none_or(|usage| usage.value.key_cert_sign()))
+            && length_max.is_none_or(|max| below <= max as usize)
+            && check_time(issuer, now).is_ok()
+            && check_extensions(issuer, purpose).is_ok()
+            && self.check_revocation(issuer).is_ok()
     }
 
     /// Checks a certificate.
@@ -85,22 +123,16 @@ impl DirectTrust {
         let parsed = parse(certificate)?;
         check_time(&parsed, now)?;
         check_extensions(&parsed, purpose)?;
-        if !self.is_listed(certificate) && !self.authorities.iter().any(|authority| has_signed(authority, &parsed, now))
-        {
+        let is_issuer = |one: X509Certificate<'_>| has_signed(&one, &parsed) && self.may_sign(&one, 0, purpose, now);
+        if !self.is_listed(certificate) && !self.authorities.iter().flat_map(parse).any(is_issuer) {
             return Err(CertificateError::UnknownIssuer.into());
         }
         self.check_revocation(&parsed)
     }
 
     fn check_revocation(&self, certificate: &X509Certificate<'_>) -> Result<(), Error> {
-        for list in &self.revocation_lists {
-            let (_, list) = CertificateRevocationList::from_der(list).map_err(|_| CertificateError::BadEncoding)?;
-            let of_issuer = list.issuer().as_raw() == certificate.issuer().as_raw();
-            if of_issuer && list.iter_revoked_certificates().any(|one| one.raw_serial() == certificate.raw_serial()) {
-                return Err(CertificateError::Revoked.into());
-            }
-        }
-        Ok(())
+        let id = (certificate.issuer().as_raw().to_vec(), certificate.raw_serial().to_vec());
+        if self.revoked.contains(&id) { Err(CertificateError::Revoked.into()) } else { Ok(()) }
     }
 }
 
@@ -131,6 +163,8 @@ fn check_extensions(certificate: &X509Certificate<'_>, purpose: Purpose) -> Resu
                 | ParsedExtension::KeyUsage(_)
                 | ParsedExtension::ExtendedKeyUsage(_)
                 | ParsedExtension::SubjectAlternativeName(_)
+                | ParsedExtension::NameConstraints(_)
+                | ParsedExtension::CertificatePolicies(_)
         );
         if extension.critical && !is_understood {
             return Err(CertificateError::UnhandledCriticalExtension.into());
@@ -147,17 +181,13 @@ fn check_extensions(certificate: &X509Certificate<'_>, purpose: Purpose) -> Resu
     if serves { Ok(()) } else { Err(CertificateError::InvalidPurpose.into()) }
 }
 
-/// Whether `authority` may sign certificates now, and has signed this one. An authority with name constraints never
-/// counts, because only rustls checks these.
-fn has_signed(authority: &CertificateDer<'_>, certificate: &X509Certificate<'_>, now: UnixTime) -> bool {
-    let Ok(authority) = parse(authority) else { return false };
+/// Whether `authority` has signed this certificate. An authority with name constraints never counts, because only rustls checks these.
+fn has_signed(authority: &X509Certificate<'_>, certificate: &X509Certificate<'_>) -> bool {
     let is_constrained = !matches!(authority.name_constraints(), Ok(None));
     let algorithm = &certificate.signature_algorithm.algorithm;
     let is_weak = *algorithm == OID_PKCS1_SHA1WITHRSA || *algorithm == OID_SHA1_WITH_RSA;
     authority.subject().as_raw() == certificate.issuer().as_raw()
-        && is_signer(&authority)
         && !is_constrained
         && !is_weak
-        && check_time(&authority, now).is_ok()
         && certificate.verify_signature(Some(authority.public_key())).is_ok()
 }

@@ -7,15 +7,13 @@ use tokio_rustls::rustls::pki_types::pem::{self, PemObject};
 use tokio_rustls::rustls::pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer};
 
 use crate::TlsError;
-use crate::direct_trust::may_sign;
 use crate::error::unusable;
 
 /// Name of the curve P-521 in keys and certificates, DER. ring does not support this curve.
 const P521: [u8; 7] = [0x06, 0x05, 0x2b, 0x81, 0x04, 0x00, 0x23];
 const P521_REFUSED: &str = "keys of the curve P-521 are not supported: use one of P-256 or P-384";
 
-/// The authorities in a file. A certificate that may not sign others gets no key here, so no chain ends at it. It keeps its name, because
-/// clients choose their certificate by the names of the authorities.
+/// The authorities in a file.
 pub(crate) fn roots(path: &Path) -> Result<RootCertStore, TlsError> {
     let mut roots = RootCertStore::empty();
     let certificates = certificates(path)?;
@@ -23,11 +21,7 @@ pub(crate) fn roots(path: &Path) -> Result<RootCertStore, TlsError> {
         return Err(unusable(path, P521_REFUSED));
     }
     for certificate in certificates {
-        let is_authority = may_sign(&certificate);
         roots.add(certificate).map_err(|error| unusable(path, error))?;
-        if let Some(added) = roots.roots.last_mut().filter(|_| !is_authority) {
-            added.subject_public_key_info = Vec::new().into();
-        }
     }
     Ok(roots)
 }

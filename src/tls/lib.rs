@@ -27,7 +27,7 @@ mod self_signed;
 #[cfg(test)]
 mod tests;
 
-pub use certified_name::{CertifiedName, common_name};
+pub use certified_name::CertifiedName;
 pub use client::{Client, Connector, Trust};
 pub use cluster_secret::ClusterCertificate;
 pub use error::TlsError;

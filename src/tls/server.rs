@@ -14,7 +14,7 @@ use tokio_rustls::rustls::server::{NoServerSessionStorage, WebPkiClientVerifier}
 use tokio_rustls::server::TlsStream;
 
 use crate::TlsError;
-use crate::certified_name::{AllowedName, CertifiedName};
+use crate::certified_name::{AllowedName, CertifiedName, common_name};
 use crate::direct_trust::DirectTrust;
 use crate::error::{unusable, unusable_pair};
 use crate::files::{certificates, private_key, revocation_lists, roots};
@@ -38,6 +38,8 @@ pub enum Callers {
         crl: Option<PathBuf>,
         /// Names of which the certificate must contain one. Without any, all valid certificates are accepted.
         allowed: Vec<CertifiedName>,
+        /// Whether the common name of the certificate is the caller's user.
+        names_user: bool,
     },
 }
 
@@ -62,6 +64,7 @@ pub struct Acceptor {
     config: Reloading<ServerConfig>,
     /// `None` if all names are allowed.
     allowed: Option<Vec<AllowedName>>,
+    names_user: bool,
 }
 
 impl Acceptor {
@@ -73,13 +76,20 @@ impl Acceptor {
     pub fn new(server: Server) -> Result<Self, TlsError> {
         let mut files = vec![server.cert.clone(), server.key.clone()];
         let mut allowed = None;
-        if let Callers::Certified { trusted_ca, crl, allowed: names } = &server.callers {
+        if let Callers::Certified { trusted_ca, crl, allowed: names, .. } = &server.callers {
             files.push(trusted_ca.clone());
             files.extend(crl.clone());
             let names: Vec<_> = names.iter().map(AllowedName::new).collect::<Result<_, _>>()?;
             allowed = Some(names).filter(|names| !names.is_empty());
         }
-        Ok(Self { config: Reloading::new(files, move || server.config())?, allowed })
+        let names_user = matches!(server.callers, Callers::Certified { names_user: true, .. });
+        Ok(Self { config: Reloading::new(files, move || server.config())?, allowed, names_user })
+    }
+
+    /// The user of a caller that [`Self::accept`] has accepted, if its certificate names one.
+    #[must_use]
+    pub fn user_of<S>(&self, stream: &TlsStream<S>) -> Option<String> {
+        common_name(stream.get_ref().1.peer_certificates().filter(|_| self.names_user)?.first()?)
     }
 
     /// Performs the server's part of a handshake.
@@ -147,14 +157,14 @@ impl Server {
             return Ok(WebPkiClientVerifier::no_client_auth());
         };
         let (authorities, provider) = (Arc::new(roots(trusted_ca)?), self.policy.provider());
-        let mut builder = WebPkiClientVerifier::builder_with_provider(authorities, Arc::clone(&provider));
-        let mut trusted = DirectTrust { authorities: certificates(trusted_ca)?, ..DirectTrust::default() };
-        if let Some(crl) = crl {
-            trusted.revocation_lists = revocation_lists(crl)?;
-            // Authorities without a list revoke nothing.
-            builder = builder.with_crls(trusted.revocation_lists.clone()).allow_unknown_revocation_status();
-        }
-        let usual = builder.build().map_err(|error| unusable(crl.as_ref().unwrap_or(trusted_ca), error))?;
+        let builder = WebPkiClientVerifier::builder_with_provider(authorities, Arc::clone(&provider));
+        let mut trusted = DirectTrust::new(certificates(trusted_ca)?);
+        let (lists, file) =
+            (crl.as_deref().map_or(Ok(Vec::new()), revocation_lists)?, crl.as_ref().unwrap_or(trusted_ca));
+        // Authorities without a list revoke nothing.
+        let builder = builder.with_crls(lists.clone()).allow_unknown_revocation_status();
+        let usual = builder.build().map_err(|error| unusable(file, error))?;
+        lists.iter().try_for_each(|list| trusted.revoke(list)).map_err(|error| unusable(file, error))?;
         Ok(Arc::new(verifiers::Callers { usual, trusted, provider }))
     }
 }

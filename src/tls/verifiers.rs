@@ -37,7 +37,9 @@ impl ServerCertVerifier for Servers {
     ) -> Result<ServerCertVerified, Error> {
         let Some((usual, direct)) = &self.trusted else { return Ok(ServerCertVerified::assertion()) };
         if !direct.concerns(server) {
-            return usual.verify_server_cert(server, first_of(between), name, ocsp, now);
+            let verified = usual.verify_server_cert(server, first_of(between), name, ocsp, now)?;
+            direct.check_chain(server, first_of(between), (Purpose::Serving, now), &self.provider)?;
+            return Ok(verified);
         }
         direct.check(server, Purpose::Serving, now)?;
         verify_server_name(&ParsedCertificate::try_from(server)?, name)?;
@@ -105,9 +107,9 @@ impl ClientCertVerifier for Callers {
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
         if !self.trusted.concerns(caller) {
-            let permitted = first_of(between).iter().filter(|one| self.trusted.permits_intermediate(one));
-            let verified = self.usual.verify_client_cert(caller, &permitted.cloned().collect::<Vec<_>>(), now)?;
-            return self.trusted.check_further_lists(caller).map(|()| verified);
+            let verified = self.usual.verify_client_cert(caller, first_of(between), now)?;
+            self.trusted.check_chain(caller, first_of(between), (Purpose::Calling, now), &self.provider)?;
+            return Ok(verified);
         }
         self.trusted.check(caller, Purpose::Calling, now)?;
         Ok(ClientCertVerified::assertion())

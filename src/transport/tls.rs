@@ -58,6 +58,7 @@ impl Tls {
         match (self.client_cert_auth, &self.trust) {
             (false, _) => Ok(Callers::Anyone),
             (true, Trust::Authorities(trusted_ca)) => Ok(Callers::Certified {
+                names_user: false,
                 trusted_ca: trusted_ca.clone(),
                 crl: self.crl.clone(),
                 allowed: self.allowed.clone(),

@@ -2,8 +2,6 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use tls::{ServerStream, common_name};
-
 use crate::audit::{Audit, Trail};
 use crate::auth::logins::{LoginFrom, is_login};
 use crate::connection::account::{Account, AddressMemory};
@@ -15,14 +13,6 @@ use crate::connection::admission::Allowance;
 pub struct ClientCertificate {
     /// The common name of its subject.
     pub common_name: String,
-}
-
-impl ClientCertificate {
-    /// The certificate of the client of `stream`, if it has one with a common name.
-    pub(crate) fn of<S>(stream: &ServerStream<S>) -> Option<Self> {
-        let certificates = stream.get_ref().1.peer_certificates()?;
-        Some(Self { common_name: common_name(certificates.first()?)? })
-    }
 }
 
 /// Marks a request that came over TLS, in its extensions.
@@ -44,9 +34,9 @@ pub(crate) struct Caller {
 }
 
 impl Caller {
-    /// The same for a client that connected by TLS.
-    pub(crate) fn over_tls<S>(self, stream: &ServerStream<S>) -> Self {
-        Self { secured: Some(Secured), certificate: ClientCertificate::of(stream), ..self }
+    /// The same for a client that connected by TLS. Its certificate can name a `user`.
+    pub(crate) fn over_tls(self, user: Option<String>) -> Self {
+        Self { secured: Some(Secured), certificate: user.map(|common_name| ClientCertificate { common_name }), ..self }
     }
 
     /// Adds the properties to a request. Does nothing for a plain connection. `has_to_be_known`: whether authentication

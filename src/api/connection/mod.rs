@@ -142,7 +142,7 @@ impl Connections {
         };
         match (stream, self.tls.clone()) {
             (Stream::Unix(stream), None) => self.serve_plain(stream, caller).await,
-            (Stream::Unix(stream), Some(tls)) => self.serve_secured(tls.accept(stream), address, caller).await,
+            (Stream::Unix(stream), Some(tls)) => self.serve_secured(&tls, tls.accept(stream), address, caller).await,
             (Stream::Tcp(mut stream), tls) => {
                 // Nagle's algorithm would delay small answers until the last one is acknowledged: 40 ms per request.
                 if let Err(error) = stream.set_nodelay(true) {
@@ -150,11 +150,11 @@ impl Connections {
                     return;
                 }
                 let Some(tls) = tls else { return self.serve_plain(stream, caller).await };
-                let handshake = async move {
+                let handshake = async {
                     protocol_sniff::refuse_plain(&mut stream).await?;
                     tls.accept(stream).await
                 };
-                self.serve_secured(handshake, address, caller).await;
+                self.serve_secured(&tls, handshake, address, caller).await;
             }
         }
     }
@@ -167,6 +167,7 @@ impl Connections {
     /// Serves a connection with TLS. The handshake has the same deadline as the first bytes of a request.
     async fn serve_secured<S>(
         mut self,
+        tls: &Acceptor,
         handshake: impl Future<Output = io::Result<ServerStream<S>>>,
         address: SocketAddr,
         caller: Caller,
@@ -180,7 +181,7 @@ impl Connections {
         };
         match accepted {
             Ok(Ok(stream)) => {
-                self.router = self.router.to(caller.over_tls(&stream));
+                self.router = self.router.to(caller.over_tls(tls.user_of(&stream)));
                 self.serve_stream(stream).await;
             }
             Ok(Err(error)) => self.handshake_warnings.warn("client", Some(address), &error),

@@ -80,11 +80,12 @@ impl Authority {
     }
 
     /// Writes `NAME.pem` and `NAME.key`: a certificate of an intermediate authority's client. The chain has the certificate of that
-    /// authority at this place, counted from 1, after unrelated ones.
-    pub(crate) fn sign_by_intermediate(&self, name: &str, place: usize) {
+    /// authority at this place, counted from 1, after unrelated ones. `change` changes the parameters of that authority.
+    pub(crate) fn sign_by_intermediate(&self, name: &str, place: usize, change: impl FnOnce(&mut CertificateParams)) {
         let mut params = CertificateParams::default();
         params.distinguished_name.push(DnType::CommonName, "intermediate");
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        change(&mut params);
         let [key_of_intermediate, key] = [(); 2].map(|()| KeyPair::generate().expect("a key"));
         let intermediate = params.signed_by(&key_of_intermediate, &self.issuer).expect("a certificate").pem();
         let issuer = Issuer::new(params, key_of_intermediate);
@@ -130,7 +131,7 @@ impl Authority {
 
     /// Callers with a certificate of this authority.
     pub(crate) fn certified(&self) -> Callers {
-        Callers::Certified { trusted_ca: self.path("ca.pem"), crl: None, allowed: Vec::new() }
+        Callers::Certified { trusted_ca: self.path("ca.pem"), crl: None, allowed: Vec::new(), names_user: true }
     }
 
     /// Returns a client with the certificate of `name`, or without a certificate.

@@ -23,7 +23,8 @@ fn member(secrets: &str) -> (TempDir, Server, Client) {
     let certificate = certificate(&folder, secrets);
     certificate.issue().expect("a certificate");
     let ((cert, key), authorities) = (certificate.pair(), certificate.authorities());
-    let callers = Callers::Certified { trusted_ca: authorities.clone(), crl: None, allowed: Vec::new() };
+    let callers =
+        Callers::Certified { trusted_ca: authorities.clone(), crl: None, allowed: Vec::new(), names_user: true };
     let client = Client {
         identity: Some((cert.clone(), key.clone())),
         trust: Trust::Authorities(authorities),

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::{fs, io};
 
-use rcgen::{BasicConstraints, CertificateParams, ExtendedKeyUsagePurpose, IsCa, KeyUsagePurpose};
+use rcgen::{BasicConstraints, CertificateParams, CustomExtension, ExtendedKeyUsagePurpose, IsCa, KeyUsagePurpose};
 use tokio::io::duplex;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::crypto::ring;
@@ -14,8 +14,9 @@ use tokio_rustls::rustls::{ClientConfig, SupportedProtocolVersion};
 
 use super::authority::{Authority, Validity};
 use super::handshakes::{assert_refused, connect};
+use crate::certified_name::common_name;
 use crate::files::{certificates, private_key, roots};
-use crate::{Acceptor, Callers, Client, ServerName, Trust, common_name};
+use crate::{Acceptor, Callers, Client, ServerName, Trust};
 
 fn authority(params: &mut CertificateParams) {
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
@@ -48,8 +49,12 @@ async fn an_authority_that_another_one_signed_is_checked_like_any_certificate() 
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
     });
     ours.revoke(&[4]);
-    let callers =
-        || Callers::Certified { trusted_ca: ours.path("ca.pem"), crl: Some(ours.path("crl.pem")), allowed: Vec::new() };
+    let callers = || Callers::Certified {
+        trusted_ca: ours.path("ca.pem"),
+        crl: Some(ours.path("crl.pem")),
+        allowed: Vec::new(),
+        names_user: true,
+    };
     connect(ours.server("serving", callers()), ours.client(Some("good")), "localhost").await.expect("both are right");
     for (name, reason) in
         [("expired", "Expired"), ("early", "AlertReceived"), ("revoked", "Revoked"), ("serving", "AlertReceived")]
@@ -90,9 +95,37 @@ async fn an_authority_with_a_path_length_of_zero_permits_no_intermediate() {
     for length in [0, 1] {
         let ours = Authority::with(|params| params.is_ca = IsCa::Ca(BasicConstraints::Constrained(length)));
         ours.sign("server", 1, Validity::Now);
-        ours.sign_by_intermediate("anna", 1);
+        ours.sign_by_intermediate("anna", 1, |_| {});
         let outcome = connect(ours.server("server", ours.certified()), ours.client(Some("anna")), "localhost").await;
         assert_eq!(outcome.is_ok(), length > 0, "{outcome:?}");
+    }
+}
+
+#[tokio::test]
+async fn each_issuer_of_a_chain_must_be_valid_for_signing_callers() {
+    let changes: [fn(&mut CertificateParams); 5] = [
+        |params| params.not_after = rcgen::date_time_ymd(2001, 1, 1),
+        |params| params.not_before = rcgen::date_time_ymd(3001, 1, 1),
+        |params| params.key_usages = vec![KeyUsagePurpose::DigitalSignature],
+        |params| params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth],
+        |params| {
+            params.custom_extensions = vec![CustomExtension::from_oid_content(&[1, 2, 3, 4], vec![5, 0])];
+            params.custom_extensions[0].set_criticality(true);
+        },
+    ];
+    let ours = Authority::new();
+    ours.sign("server", 1, Validity::Now);
+    for change in changes {
+        let flawed = Authority::with(change);
+        flawed.sign("anna", 1, Validity::Now);
+        ours.sign_by_intermediate("anna", 1, change);
+        for issuer in [&flawed, &ours] {
+            let client = Client { trust: Trust::AnyServer, ..issuer.client(Some("anna")) };
+            assert_refused(
+                connect(ours.server("server", issuer.certified()), client, "localhost").await,
+                "AlertReceived",
+            );
+        }
     }
 }
 
@@ -107,12 +140,20 @@ async fn each_revocation_list_of_an_authority_counts() {
         fs::read(ours.path("crl.pem")).expect("a file")
     });
     fs::write(ours.path("crl.pem"), lists.concat()).expect("written");
-    let callers =
-        Callers::Certified { trusted_ca: ours.path("ca.pem"), crl: Some(ours.path("crl.pem")), allowed: Vec::new() };
+    let callers = Callers::Certified {
+        trusted_ca: ours.path("ca.pem"),
+        crl: Some(ours.path("crl.pem")),
+        allowed: Vec::new(),
+        names_user: true,
+    };
     let call = |name| connect(ours.server("good", callers.clone()), ours.client(Some(name)), "localhost");
     call("good").await.expect("not revoked");
     for name in ["first", "second"] {
         assert_refused(call(name).await, "CertificateRevoked");
+    }
+    for serial in [2_u64, 4] {
+        ours.sign_by_intermediate("anna", 1, |params| params.serial_number = Some(serial.into()));
+        assert_eq!(call("anna").await.is_ok(), serial == 4, "an intermediate with the number {serial}");
     }
 }
 
@@ -137,7 +178,7 @@ async fn call_as_v1(callers: Callers, version: &'static SupportedProtocolVersion
 
 #[tokio::test]
 async fn callers_may_show_a_certificate_of_x509_v1() {
-    let callers = |trusted_ca| Callers::Certified { trusted_ca, crl: None, allowed: Vec::new() };
+    let callers = |trusted_ca| Callers::Certified { trusted_ca, crl: None, allowed: Vec::new(), names_user: true };
     let stranger = Authority::new();
     for version in [&TLS12, &TLS13] {
         let name = call_as_v1(callers("tests/v1/ca.pem".into()), version).await.expect("its authority is trusted");

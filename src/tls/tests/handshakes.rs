@@ -8,8 +8,7 @@ use tokio::net::{TcpListener, TcpStream};
 
 use super::authority::{Authority, Validity};
 use crate::{
-    Acceptor, Callers, CertifiedName, Client, Connector, Policy, Server, ServerName, Trust, Version, common_name,
-    self_signed,
+    Acceptor, Callers, CertifiedName, Client, Connector, Policy, Server, ServerName, Trust, Version, self_signed,
 };
 
 /// Size of the pipe: a whole handshake fits.
@@ -30,7 +29,7 @@ pub(super) async fn connect(server: Server, client: Client, host: &'static str) 
     };
     let called = async {
         let mut stream = acceptor.accept(far).await?;
-        let name = stream.get_ref().1.peer_certificates().and_then(|chain| common_name(chain.first()?));
+        let name = acceptor.user_of(&stream);
         stream.write_all(b"in").await?;
         io::Result::Ok(name)
     };
@@ -64,7 +63,7 @@ fn the_curve_p_521_is_refused_in_words() {
     let (authority, file) = (made(), PathBuf::from("tests/p521.pem"));
     let server = authority.server("server", Callers::Anyone);
     let own = Acceptor::new(Server { cert: file.clone(), key: file.clone(), ..server.clone() });
-    let callers = Callers::Certified { trusted_ca: file, crl: None, allowed: Vec::new() };
+    let callers = Callers::Certified { trusted_ca: file, crl: None, allowed: Vec::new(), names_user: true };
     for refused in [own, Acceptor::new(Server { callers, ..server })] {
         let error = refused.expect_err("a curve that is not supported").to_string();
         assert_eq!(error, "tests/p521.pem: keys of the curve P-521 are not supported: use one of P-256 or P-384");
@@ -76,7 +75,7 @@ fn the_curve_p_521_is_refused_in_words() {
 async fn only_the_first_five_intermediate_certificates_count() {
     let authority = made();
     for (place, is_found) in [(1, true), (5, true), (6, false)] {
-        authority.sign_by_intermediate("far", place);
+        authority.sign_by_intermediate("far", place, |_| {});
         let server = authority.server("server", authority.certified());
         let called = connect(server, authority.client(Some("far")), "localhost").await;
         let calling = connect(authority.server("far", Callers::Anyone), authority.client(None), "localhost").await;
@@ -132,6 +131,7 @@ async fn revoked_callers_are_refused_by_lists_of_both_forms() {
             trusted_ca: authority.path("ca.pem"),
             crl: Some(authority.path(list)),
             allowed: Vec::new(),
+            names_user: true,
         };
         let server = || authority.server("server", callers.clone());
         assert_refused(connect(server(), authority.client(Some("berta")), "localhost").await, "CertificateRevoked");
@@ -152,9 +152,25 @@ async fn certificates_of_callers_may_have_to_contain_a_name() {
         (vec![common("localhost")], false),
         (vec![common("")], false),
     ] {
-        let callers = Callers::Certified { trusted_ca: authority.path("ca.pem"), crl: None, allowed: allowed.clone() };
+        let callers = Callers::Certified {
+            trusted_ca: authority.path("ca.pem"),
+            crl: None,
+            allowed: allowed.clone(),
+            names_user: true,
+        };
         let outcome = connect(authority.server("server", callers), authority.client(Some("anna")), "localhost").await;
         assert_eq!(outcome.is_ok(), is_in, "{allowed:?}: {outcome:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_certificate_names_the_user_only_if_the_server_is_set_up_for_that() {
+    let authority = made();
+    for names_user in [true, false] {
+        let trusted_ca = authority.path("ca.pem");
+        let callers = Callers::Certified { trusted_ca, crl: None, allowed: Vec::new(), names_user };
+        let user = connect(authority.server("server", callers), authority.client(Some("anna")), "localhost").await;
+        assert_eq!(user.expect("trusted").as_deref(), names_user.then_some("anna"));
     }
 }
 

@@ -7,8 +7,9 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, duplex};
 use tokio_rustls::rustls::HandshakeKind;
 
 use super::authority::{Authority, Validity};
+use crate::certified_name::common_name;
 use crate::reloading::Reloading;
-use crate::{Acceptor, Callers, ClientStream, Connector, ServerName, ServerStream, common_name};
+use crate::{Acceptor, Callers, ClientStream, Connector, ServerName, ServerStream};
 
 /// Longer than the time between two checks of the files.
 const A_WHILE: Duration = Duration::from_secs(2);
@@ -119,6 +120,7 @@ fn the_file_to_blame_is_named() {
             trusted_ca: trusted_ca.clone(),
             crl: crl.cloned(),
             allowed: Vec::new(),
+            names_user: true,
         };
         blamed(authority.server("a", callers(path, None)), path);
         blamed(authority.server("a", callers(&authority.path("ca.pem"), Some(path))), path);

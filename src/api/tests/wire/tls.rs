@@ -220,7 +220,7 @@ async fn the_name_in_a_certificate_is_who_asks_but_not_over_the_gateway() {
     let folder = tempfile::tempdir().expect("a folder");
     let [trusted_ca, cert, key] = certified(folder.path(), "root");
     let made = self_signed(folder.path(), &["localhost".to_owned()], 1).expect("a certificate");
-    let callers = Callers::Certified { trusted_ca, crl: None, allowed: Vec::new() };
+    let callers = Callers::Certified { trusted_ca, crl: None, allowed: Vec::new(), names_user: true };
     let (policy, protocols) = (Policy::default(), &["h2", "http/1.1"]);
     let server = Server { cert: made.cert, key: made.key, callers, policy, protocols };
     let address = member.serve_at(Some(Acceptor::new(server).expect("its files")), ServedApis::Everything).await;
