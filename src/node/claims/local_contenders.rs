@@ -164,7 +164,8 @@ impl LocalContenders {
         let (mut excess, mut heaviest) = (BTreeMap::<String, BTreeSet<Bytes>>::new(), 0);
         for (user, mut lines) in by_user {
             let mut total: i64 = lines.iter().map(|(weight, _)| weight).sum();
-            lines.sort_unstable();
+            // Nested lines can have the same estimate. The outer one then counts as heavier.
+            lines.sort_unstable_by_key(|&(weight, prefix)| (weight, Reverse(prefix)));
             // The rank of a line is the weight of its namespace without the heavier lines.
             let mut by_namespace = BTreeMap::<Option<&[u8]>, i64>::new();
             let ranked = lines.into_iter().map(|(weight, prefix)| {
