@@ -76,16 +76,6 @@ impl Lease {
             .encode()
     }
 
-    /// The first key and the last key. The keys of a namespace are adjacent, so these two stand for all.
-    fn ends(&self) -> impl Iterator<Item = &Bytes> {
-        self.keys.first().into_iter().chain(self.keys.last())
-    }
-
-    /// Whether the lease is a session of this namespace.
-    fn has_record(&self, namespace: &[u8], id: LeaseId) -> bool {
-        self.keys.contains(&contender_key(&[b"/", namespace, SESSION_RECORDS.as_bytes()].concat(), id))
-    }
-
     /// A lease without keys belongs to its owner alone. One with keys belongs to every client that may write all of
     /// them, as in etcd. The owner needs less: a right to each key that it has attached itself, directly or by a recipe.
     /// Until it has attached one, nothing shows the tenant of the lease. So a token must have the rights of the granting one.
@@ -280,13 +270,9 @@ impl LeaseTable {
         self.leases.get(&id).is_some_and(|lease| lease.keys.contains(key))
     }
 
-    /// Whether a lease ends with this key. A lease with keys outside the key's namespace does not, because the writers of that namespace
-    /// can make the owner delete the key. A session of the namespace `-` has no namespace of its own.
+    /// Whether a lease ends with this key.
     pub(crate) fn ends_with(&self, id: LeaseId, key: &[u8]) -> bool {
-        self.leases.get(&id).filter(|lease| lease.key.as_deref() == Some(key)).is_some_and(|lease| {
-            let is_inside = |home| lease.ends().all(|key| namespace(key) == Some(home));
-            namespace(key).is_none_or(is_inside) || lease.has_record(VERBATIM_NAMESPACE.as_bytes(), id)
-        })
+        self.leases.get(&id).is_some_and(|lease| lease.key.as_deref() == Some(key))
     }
 
     /// Checks that a client has the rights to attach keys to a lease, renew it and end it. A missing lease is not refused here.
@@ -357,14 +343,16 @@ impl LeaseTable {
             }
         }
         for (id, added) in attached {
-            let lease = self.leases.get(&id);
-            let ends = || lease.into_iter().flat_map(Lease::ends);
+            // The keys of a namespace are adjacent, so the first key and the last key stand for all.
+            let keys = self.leases.get(&id).map(|lease| &lease.keys);
+            let ends = || keys.into_iter().flat_map(|keys| keys.first().into_iter().chain(keys.last()));
             let is_left = |name: &&[u8]| {
                 *name != VERBATIM_NAMESPACE.as_bytes()
                     && ends().chain(added.iter().copied()).any(|key| namespace(key) != Some(*name))
             };
             let is_home = |name: &&[u8]| {
-                ends().all(|key| namespace(key) == Some(*name)) && lease.is_some_and(|lease| lease.has_record(name, id))
+                let record = || contender_key(&[b"/", *name, SESSION_RECORDS.as_bytes()].concat(), id);
+                ends().all(|key| namespace(key) == Some(*name)) && self.has_key(id, &record())
             };
             let present = ends().next().and_then(|key| namespace(key)).filter(is_left).filter(is_home);
             let records = added.iter().filter(|key| is_session_record(key, id));
