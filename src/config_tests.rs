@@ -458,7 +458,8 @@ fn peers_are_told_by_their_hosts_or_by_their_common_names() {
     let flags = with(&["--peer-client-cert-auth", "--peer-cert-allowed-cn=a,b"]);
     let allowed = settings(&flags).unwrap().node.peer_tls.unwrap().allowed;
     assert_eq!(allowed, ["a", "b"].map(|name| ::tls::CertifiedName::Common(name.to_owned())));
-    assert!(refusal(&with(&["--peer-cert-allowed-cn=a"])).contains("need --peer-client-cert-auth"));
+    assert!(settings(&with(&[])).unwrap().node.peer_tls.unwrap().client_cert_auth, "etcd 3.6 requires a certificate");
+    assert!(refusal(&[files[0], files[1], url, "--peer-cert-allowed-cn=a"]).contains("need --peer-trusted-ca-file"));
     let both = ["--peer-client-cert-auth", "--peer-cert-allowed-cn=a", "--peer-cert-allowed-hostname=b"];
     assert!(refusal(&with(&both)).contains("exclude each other"));
 }

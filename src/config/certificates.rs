@@ -49,10 +49,10 @@ pub(crate) struct TlsFlags {
     /// Private key of --peer-cert-file, PEM
     #[arg(long, env = "ETCD_PEER_KEY_FILE")]
     peer_key_file: Option<PathBuf>,
-    /// CA certificates for the certificates of other members, PEM [default: those that this machine trusts]
+    /// CA certificates for other members, PEM; members that connect must then show a certificate [default: check only servers, with this machine's CAs]
     #[arg(long, env = "ETCD_PEER_TRUSTED_CA_FILE")]
     peer_trusted_ca_file: Option<PathBuf>,
-    /// Requires certificates from --peer-trusted-ca-file of members that connect
+    /// Refuses to start without --peer-trusted-ca-file, which requires certificates of members that connect
     #[arg(long, env = "ETCD_PEER_CLIENT_CERT_AUTH")]
     peer_client_cert_auth: bool,
     /// Revocation list of the members' certificates, PEM or DER
@@ -207,15 +207,15 @@ impl TlsFlags {
     /// Adds the checks of connecting peers that the flags require.
     fn checking_callers(&self, tls: PeerTls) -> Result<PeerTls> {
         let (crl, allowed) = (self.peer_crl_file.clone(), self.allowed_peers()?);
-        if self.peer_client_cert_auth {
-            let names_authorities = matches!(tls.trust, Trust::Authorities(_));
-            ensure!(names_authorities, "--peer-client-cert-auth needs --peer-trusted-ca-file");
-        } else {
-            ensure!(crl.is_none(), "--peer-crl-file needs --peer-client-cert-auth");
-            let needed = "--peer-cert-allowed-hostname and --peer-cert-allowed-cn need --peer-client-cert-auth";
+        // As in etcd, the authorities alone make a member require certificates.
+        let client_cert_auth = matches!(tls.trust, Trust::Authorities(_));
+        if !client_cert_auth {
+            ensure!(!self.peer_client_cert_auth, "--peer-client-cert-auth needs --peer-trusted-ca-file");
+            ensure!(crl.is_none(), "--peer-crl-file needs --peer-trusted-ca-file");
+            let needed = "--peer-cert-allowed-hostname and --peer-cert-allowed-cn need --peer-trusted-ca-file";
             ensure!(allowed.is_empty(), "{needed}");
         }
-        Ok(PeerTls { client_cert_auth: self.peer_client_cert_auth, crl, allowed, ..tls })
+        Ok(PeerTls { client_cert_auth, crl, allowed, ..tls })
     }
 
     /// Returns the names that certificates of peers may have. As in etcd, all are host names, or all are common names.

@@ -1,20 +1,17 @@
 //! Client side of TLS.
 
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
-use tokio_rustls::rustls::client::WebPkiServerVerifier;
-use tokio_rustls::rustls::crypto::CryptoProvider;
+use tokio_rustls::rustls::ClientConfig;
 use tokio_rustls::rustls::pki_types::ServerName;
-use tokio_rustls::rustls::{ClientConfig, RootCertStore};
 
 use crate::TlsError;
-use crate::direct_trust::DirectTrust;
-use crate::error::{unusable, unusable_pair};
+use crate::error::unusable_pair;
 use crate::files::{authorities_of_machine, certificates, private_key, roots, usable_roots};
 use crate::policy::Policy;
 use crate::reloading::Reloading;
@@ -87,18 +84,16 @@ impl Connector {
 impl Client {
     fn config(&self) -> Result<ClientConfig, TlsError> {
         let provider = self.policy.provider();
-        let builder = ClientConfig::builder_with_provider(Arc::clone(&provider))
+        let algorithms = provider.signature_verification_algorithms;
+        let builder = ClientConfig::builder_with_provider(provider)
             .with_protocol_versions(&self.policy.versions())
             .map_err(|error| TlsError::Policy(error.to_string()))?;
         let trusted = match &self.trust {
-            Trust::Authorities(path) => Some(trusted(path, roots(path)?, &provider)?),
-            Trust::Machine => {
-                let path = authorities_of_machine()?;
-                Some(trusted(&path, usable_roots(&path)?, &provider)?)
-            }
+            Trust::Authorities(path) => Some(roots(path)?),
+            Trust::Machine => Some(usable_roots(&authorities_of_machine()?)?),
             Trust::AnyServer => None,
         };
-        let builder = builder.dangerous().with_custom_certificate_verifier(Arc::new(Servers { trusted, provider }));
+        let builder = builder.dangerous().with_custom_certificate_verifier(Arc::new(Servers { trusted, algorithms }));
         let mut config = match &self.identity {
             Some((cert, key)) => builder
                 .with_client_auth_cert(certificates(cert)?, private_key(key)?)
@@ -108,15 +103,4 @@ impl Client {
         config.alpn_protocols = self.protocols.iter().map(|name| name.as_bytes().to_vec()).collect();
         Ok(config)
     }
-}
-
-/// The checks of servers for the authorities in the file at `path`, of which rustls can use `roots`.
-fn trusted(
-    path: &Path,
-    roots: RootCertStore,
-    provider: &Arc<CryptoProvider>,
-) -> Result<(Arc<WebPkiServerVerifier>, DirectTrust), TlsError> {
-    let usual = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), Arc::clone(provider)).build();
-    let direct = DirectTrust::new(certificates(path)?);
-    Ok((usual.map_err(|error| unusable(path, error))?, direct))
 }

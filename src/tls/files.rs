@@ -2,28 +2,29 @@
 
 use std::path::{Path, PathBuf};
 
-use tokio_rustls::rustls::RootCertStore;
 use tokio_rustls::rustls::pki_types::pem::{self, PemObject};
 use tokio_rustls::rustls::pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer};
+use webpki::anchor_from_trusted_cert;
 
 use crate::TlsError;
 use crate::error::unusable;
+use crate::trust_store::TrustStore;
 
 /// Name of the curve P-521 in keys and certificates, DER. ring does not support this curve.
 const P521: [u8; 7] = [0x06, 0x05, 0x2b, 0x81, 0x04, 0x00, 0x23];
 const P521_REFUSED: &str = "keys of the curve P-521 are not supported: use one of P-256 or P-384";
 
 /// The authorities in a file.
-pub(crate) fn roots(path: &Path) -> Result<RootCertStore, TlsError> {
-    let mut roots = RootCertStore::empty();
+pub(crate) fn roots(path: &Path) -> Result<TrustStore, TlsError> {
     let certificates = certificates(path)?;
     if certificates.iter().all(|certificate| is_of_p521(certificate)) {
         return Err(unusable(path, P521_REFUSED));
     }
-    for certificate in certificates {
-        roots.add(certificate).map_err(|error| unusable(path, error))?;
+    for (number, certificate) in (1..).zip(&certificates) {
+        let malformed = |error| unusable(path, format!("certificate {number} is malformed: {error}"));
+        anchor_from_trusted_cert(certificate).map_err(malformed)?;
     }
-    Ok(roots)
+    Ok(TrustStore::new(certificates))
 }
 
 /// Files with the authorities that a machine trusts, by distribution.
@@ -46,10 +47,9 @@ pub(crate) fn authorities_of_machine() -> Result<PathBuf, TlsError> {
 }
 
 /// Returns the usable authorities in a file of the machine. Such a file may also contain unsupported ones.
-pub(crate) fn usable_roots(path: &Path) -> Result<RootCertStore, TlsError> {
-    let mut roots = RootCertStore::empty();
-    let (usable, _) = roots.add_parsable_certificates(certificates(path)?);
-    if usable == 0 { Err(unusable(path, "there is no authority in it")) } else { Ok(roots) }
+pub(crate) fn usable_roots(path: &Path) -> Result<TrustStore, TlsError> {
+    let roots = TrustStore::new(certificates(path)?);
+    if roots.names().is_empty() { Err(unusable(path, "there is no authority in it")) } else { Ok(roots) }
 }
 
 /// The certificates in a file, of which there is at least one.

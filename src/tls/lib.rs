@@ -13,7 +13,7 @@ mod policy;
 mod files;
 mod reloading;
 
-mod direct_trust;
+mod trust_store;
 mod verifiers;
 
 mod certified_name;

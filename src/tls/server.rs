@@ -15,7 +15,6 @@ use tokio_rustls::server::TlsStream;
 
 use crate::TlsError;
 use crate::certified_name::{AllowedName, CertifiedName, common_name};
-use crate::direct_trust::DirectTrust;
 use crate::error::{unusable, unusable_pair};
 use crate::files::{certificates, private_key, revocation_lists, roots};
 use crate::policy::Policy;
@@ -156,15 +155,12 @@ impl Server {
         let Callers::Certified { trusted_ca, crl, .. } = &self.callers else {
             return Ok(WebPkiClientVerifier::no_client_auth());
         };
-        let (authorities, provider) = (Arc::new(roots(trusted_ca)?), self.policy.provider());
-        let builder = WebPkiClientVerifier::builder_with_provider(authorities, Arc::clone(&provider));
-        let mut trusted = DirectTrust::new(certificates(trusted_ca)?);
-        let (lists, file) =
-            (crl.as_deref().map_or(Ok(Vec::new()), revocation_lists)?, crl.as_ref().unwrap_or(trusted_ca));
-        // Authorities without a list revoke nothing.
-        let builder = builder.with_crls(lists.clone()).allow_unknown_revocation_status();
-        let usual = builder.build().map_err(|error| unusable(file, error))?;
-        lists.iter().try_for_each(|list| trusted.revoke(list)).map_err(|error| unusable(file, error))?;
-        Ok(Arc::new(verifiers::Callers { usual, trusted, provider }))
+        let mut trusted = roots(trusted_ca)?;
+        if let Some(crl) = crl {
+            for list in revocation_lists(crl)? {
+                trusted.revoke(&list).map_err(|error| unusable(crl, error))?;
+            }
+        }
+        Ok(Arc::new(verifiers::Callers::new(trusted, self.policy.provider().signature_verification_algorithms)))
     }
 }

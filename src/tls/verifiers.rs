@@ -1,29 +1,24 @@
-//! Verification of certificates in a handshake: rustls decides, except for the certificates that
-//! [`direct_trust`](crate::direct_trust) checks.
-
-use std::sync::Arc;
+//! Verification of the other side in a handshake: the [`TrustStore`] checks its certificate, and rustls checks its signature.
 
 use tokio_rustls::rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use tokio_rustls::rustls::client::{WebPkiServerVerifier, verify_server_name};
+use tokio_rustls::rustls::client::verify_server_name;
 use tokio_rustls::rustls::crypto::{
-    CryptoProvider, verify_tls12_signature, verify_tls13_signature, verify_tls13_signature_with_raw_key,
+    WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature, verify_tls13_signature_with_raw_key,
 };
 use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use tokio_rustls::rustls::server::ParsedCertificate;
 use tokio_rustls::rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
-use tokio_rustls::rustls::{DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
+use tokio_rustls::rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
+use webpki::RawPublicKeyEntity;
 
-use crate::direct_trust::{DirectTrust, Purpose, key_of_v1};
-
-/// Maximum number of intermediate certificates that count. The search for a path can try all their orders.
-const INTERMEDIATES_MAX: usize = 5;
+use crate::trust_store::{Purpose, TrustStore, key_of_v1};
 
 /// The servers that a caller trusts. Each server must have the key of its certificate.
 #[derive(Debug)]
 pub(crate) struct Servers {
-    /// The checks of certificates, by rustls and by this crate. `None` trusts every certificate.
-    pub(crate) trusted: Option<(Arc<WebPkiServerVerifier>, DirectTrust)>,
-    pub(crate) provider: Arc<CryptoProvider>,
+    /// `None` trusts every certificate.
+    pub(crate) trusted: Option<TrustStore>,
+    pub(crate) algorithms: WebPkiSupportedAlgorithms,
 }
 
 impl ServerCertVerifier for Servers {
@@ -32,17 +27,13 @@ impl ServerCertVerifier for Servers {
         server: &CertificateDer<'_>,
         between: &[CertificateDer<'_>],
         name: &ServerName<'_>,
-        ocsp: &[u8],
+        _ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let Some((usual, direct)) = &self.trusted else { return Ok(ServerCertVerified::assertion()) };
-        if !direct.concerns(server) {
-            let verified = usual.verify_server_cert(server, first_of(between), name, ocsp, now)?;
-            direct.check_chain(server, first_of(between), (Purpose::Serving, now), &self.provider)?;
-            return Ok(verified);
+        if let Some(trusted) = &self.trusted {
+            trusted.check(server, between, (Purpose::Serving, now), &self.algorithms)?;
+            verify_server_name(&ParsedCertificate::try_from(server)?, name)?;
         }
-        direct.check(server, Purpose::Serving, now)?;
-        verify_server_name(&ParsedCertificate::try_from(server)?, name)?;
         Ok(ServerCertVerified::assertion())
     }
 
@@ -52,7 +43,7 @@ impl ServerCertVerifier for Servers {
         server: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls12_signature(message, server, signature, &self.provider.signature_verification_algorithms)
+        verify_tls12_signature(message, server, signature, &self.algorithms)
     }
 
     fn verify_tls13_signature(
@@ -61,43 +52,31 @@ impl ServerCertVerifier for Servers {
         server: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls13_signature(message, server, signature, &self.provider.signature_verification_algorithms)
+        verify_tls13_signature(message, server, signature, &self.algorithms)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.provider.signature_verification_algorithms.supported_schemes()
+        self.algorithms.supported_schemes()
     }
-}
-
-/// The intermediate certificates that count. Further ones are ignored, because some programs send their whole bundle.
-fn first_of<'a, 'c>(between: &'a [CertificateDer<'c>]) -> &'a [CertificateDer<'c>] {
-    &between[..between.len().min(INTERMEDIATES_MAX)]
 }
 
 /// The callers that a server trusts.
 #[derive(Debug)]
 pub(crate) struct Callers {
-    pub(crate) usual: Arc<dyn ClientCertVerifier>,
-    pub(crate) trusted: DirectTrust,
-    pub(crate) provider: Arc<CryptoProvider>,
+    trusted: TrustStore,
+    authority_names: Vec<DistinguishedName>,
+    algorithms: WebPkiSupportedAlgorithms,
 }
 
 impl Callers {
-    /// Verifies a signature with the key of an X.509 v1 certificate. Returns `None` for any other certificate.
-    fn verify_v1(
-        &self,
-        message: &[u8],
-        caller: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Option<Result<HandshakeSignatureValid, Error>> {
-        let algorithms = &self.provider.signature_verification_algorithms;
-        Some(verify_tls13_signature_with_raw_key(message, &key_of_v1(caller)?, signature, algorithms))
+    pub(crate) fn new(trusted: TrustStore, algorithms: WebPkiSupportedAlgorithms) -> Self {
+        Self { authority_names: trusted.names(), trusted, algorithms }
     }
 }
 
 impl ClientCertVerifier for Callers {
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        self.usual.root_hint_subjects()
+        &self.authority_names
     }
 
     fn verify_client_cert(
@@ -106,24 +85,25 @@ impl ClientCertVerifier for Callers {
         between: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        if !self.trusted.concerns(caller) {
-            let verified = self.usual.verify_client_cert(caller, first_of(between), now)?;
-            self.trusted.check_chain(caller, first_of(between), (Purpose::Calling, now), &self.provider)?;
-            return Ok(verified);
-        }
-        self.trusted.check(caller, Purpose::Calling, now)?;
+        self.trusted.check(caller, between, (Purpose::Calling, now), &self.algorithms)?;
         Ok(ClientCertVerified::assertion())
     }
 
-    /// TLS 1.2 also supports the signatures of TLS 1.3, and prefers them.
     fn verify_tls12_signature(
         &self,
         message: &[u8],
         caller: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        let of_v1 = self.verify_v1(message, caller, signature);
-        of_v1.unwrap_or_else(|| self.usual.verify_tls12_signature(message, caller, signature))
+        let Some(key) = key_of_v1(caller) else {
+            return verify_tls12_signature(message, caller, signature, &self.algorithms);
+        };
+        let key = RawPublicKeyEntity::try_from(&key).map_err(|_| CertificateError::BadEncoding)?;
+        // In TLS 1.2, a scheme does not name the curve, so it has several algorithms.
+        let schemes = self.algorithms.mapping.iter().filter(|(scheme, _)| *scheme == signature.scheme);
+        let mut algorithms = schemes.flat_map(|(_, algorithms)| *algorithms);
+        let is_valid = algorithms.any(|one| key.verify_signature(*one, message, signature.signature()).is_ok());
+        if is_valid { Ok(HandshakeSignatureValid::assertion()) } else { Err(CertificateError::BadSignature.into()) }
     }
 
     fn verify_tls13_signature(
@@ -132,11 +112,13 @@ impl ClientCertVerifier for Callers {
         caller: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        let of_v1 = self.verify_v1(message, caller, signature);
-        of_v1.unwrap_or_else(|| self.usual.verify_tls13_signature(message, caller, signature))
+        match key_of_v1(caller) {
+            Some(key) => verify_tls13_signature_with_raw_key(message, &key, signature, &self.algorithms),
+            None => verify_tls13_signature(message, caller, signature, &self.algorithms),
+        }
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.usual.supported_verify_schemes()
+        self.algorithms.supported_schemes()
     }
 }

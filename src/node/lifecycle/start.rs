@@ -92,7 +92,7 @@ impl Node {
         if node.handle.auth().is_enabled() && is_open_to_strangers(node.handle.config()) {
             tracing::warn!(
                 "authentication is on, but every process that reaches the peer port can read and change everything: start \
-                 all members with the same --cluster-secret-file, or with certificates and --peer-client-cert-auth"
+                 all members with the same --cluster-secret-file, or with certificates and --peer-trusted-ca-file"
             );
         }
         node.peer_port = peer_port;

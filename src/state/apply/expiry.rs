@@ -127,7 +127,7 @@ pub(crate) fn end_without_key(
     let for_keys = keys * (COMMAND_COST_MAX / ENDED_KEYS_MAX);
     batch.budget().spend(for_keys.max(DELETE_COST * all.units()));
     batch.budget().check()?;
-    leases.retain(|lease| batch.leases().read().ends_for(*lease, identity, rights));
+    leases.retain(|lease| batch.leases().read().ends_for(*lease, identity, rights, |key| !batch.has_written(key)));
     leases.iter().for_each(|lease| batch.end_lease(*lease));
     if batch.uses_ending_lease() {
         return Err(Rejection::LeaseNotFound.into());

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use model::{Event, Identity, KeyRange, LeaseId, LogIndex, Rejection, Right, Rights, namespace_of};
 use recipes::names::{VERBATIM_NAMESPACE, notified_session};
 use recipes::sync::candidacy_of_leader;
-use recipes::{InUse, ResourceCounts, SESSION_RECORDS, contender_key, is_session_record, lists_keys};
+use recipes::{InUse, ResourceCounts, SESSION_RECORDS, contender_key, is_managed, is_session_record, lists_keys};
 
 use crate::budget::Budget;
 use crate::format::{self, LeaseRecord};
@@ -113,6 +113,15 @@ impl Lease {
     fn has_cause_of(&self, key: &Bytes, id: LeaseId) -> bool {
         let cause = notified_session(key, id).or_else(|| candidacy_of_leader(key, id));
         cause.is_some_and(|cause| self.keys.contains(&cause))
+    }
+
+    /// Whether the lease has a claim in another namespace than its own [key](LeaseInfo::key), and the claim `stays` after the command. The
+    /// namespace `-` has only the records of claims.
+    fn has_claim_elsewhere(&self, id: LeaseId, stays: impl Fn(&Bytes) -> bool) -> bool {
+        let (home, end_of_claims) = (self.key.as_deref().and_then(namespace), contender_key(b"/", id));
+        let is_elsewhere = |name| name != home && name != Some(VERBATIM_NAMESPACE.as_bytes());
+        let is_claim = |key: &Bytes| key.ends_with(&end_of_claims) || is_managed(key);
+        self.keys.iter().any(|key| is_elsewhere(namespace(key)) && is_claim(key) && stays(key))
     }
 
     /// Whether the owner needs no right to this key. For a leadership, a right to the key of the candidacy is enough, because other clients can
@@ -374,7 +383,16 @@ impl LeaseTable {
 
     /// Whether a client ends a lease when it deletes the lease's own key. It does not if the lease has keys of others too.
     /// A client other than the owner needs the right to write the further keys, because the end deletes them.
-    pub(crate) fn ends_for(&self, id: LeaseId, identity: &Identity, rights: &Rights) -> bool {
+    ///
+    /// A claim in another namespace also keeps the lease, because the writers of the key's namespace can make the owner delete the key.
+    /// `stays` is false for the keys that the command has written.
+    pub(crate) fn ends_for(
+        &self,
+        id: LeaseId,
+        identity: &Identity,
+        rights: &Rights,
+        stays: impl Fn(&Bytes) -> bool,
+    ) -> bool {
         // The command has paid for all keys of the lease.
         let paid = &Budget::unlimited();
         self.leases.get(&id).is_some_and(|lease| {
@@ -384,7 +402,8 @@ impl LeaseTable {
             };
             let is_exempt = |key: &Bytes| is_given(key) || is_session_record(key, id);
             let is_own_key = |key: &Bytes| lease.key.as_ref() == Some(key);
-            lease.is_within(rights, &OWN_KEYS, paid, is_exempt)
+            !lease.has_claim_elsewhere(id, stays)
+                && lease.is_within(rights, &OWN_KEYS, paid, is_exempt)
                 && (is_owner || lease.is_within(rights, &[Right::Write], paid, |key| is_exempt(key) || is_own_key(key)))
         })
     }

@@ -203,6 +203,30 @@ fn the_stored_answers_of_a_user_do_not_stop_the_trip_of_a_large_barrier() {
 }
 
 #[test]
+fn a_session_with_a_claim_in_another_namespace_outlives_the_key_for_which_it_was_opened() {
+    let (mut rig, owner) = (secured(), subject("owner", &READ_WRITE, "/"));
+    let arrive = |namespace, lease| {
+        let session = Session::New(session(namespace, lease));
+        let arrive = Arrive { prefix: bytes("/shared/barrier/"), session, parties: 2, generation: None };
+        Command::Recipe(recipes::Command::Arrive(arrive).encode())
+    };
+    for (lease, namespace, other_key, stays) in [
+        (1, "shared", "/a/locks/x/1", true),
+        (2, "shared", "/z/lock-of-etcd/2", true),
+        (3, "shared", "/a/queues/x/message", true),
+        (4, "shared", "/shared/locks/x/4", false),
+        (5, "shared", "/a/kv/note", false),
+        (6, "-", "/a/locks/x/6", true),
+        (7, "-", "/shared/locks/x/7", false),
+    ] {
+        for command in [arrive(namespace, lease), put_leased(other_key, lease), arrive(namespace, 99)] {
+            run(&mut rig, &owner, command).unwrap();
+        }
+        assert_eq!(rig.reader().has_lease(LeaseId::new(lease)), stays, "{other_key}");
+    }
+}
+
+#[test]
 fn a_large_delete_shares_its_limit_with_the_lease_that_it_ends() {
     let (mut rig, user) = (secured(), subject("u", &READ_WRITE, "/a/"));
     let session = Session::New(OpenSession { lease: LeaseId::new(1), ttl: 60, record: None });

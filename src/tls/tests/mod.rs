@@ -2,6 +2,6 @@
 
 mod authority;
 mod cluster_secret;
-mod direct_trust;
 mod handshakes;
 mod reloads;
+mod trust_store;

@@ -412,8 +412,8 @@ impl CheckedSet {
         let (changes, writes) = rest.rendering.run(&set.namespace, bytes, compare).await?;
         if writes.len() > WRITES_MAX {
             let detail = format!(
-                "the import would change more than {ITEMS_MAX} items of {}/{}, so the member stopped before this set; delete \
-                 its old items first, or import its items in parts with mode=merge",
+                "the import would change more than {ITEMS_MAX} items of {}/{}, counting its schema as one, so the member \
+                 stopped before this set; delete its old items first, or import its items in parts with mode=merge",
                 set.app, set.env
             );
             return Err(Problem::new(Kind::ConfigTooLarge, detail));

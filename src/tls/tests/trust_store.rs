@@ -1,4 +1,4 @@
-//! Tests of certificates with `CA:TRUE` and of X.509 v1: the same ones are trusted as in Go.
+//! Tests of chains, and of certificates with `CA:TRUE` or of X.509 v1: the same ones are trusted as in Go.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -10,12 +10,12 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::crypto::ring;
 use tokio_rustls::rustls::sign::{CertifiedKey, SingleCertAndKey};
 use tokio_rustls::rustls::version::{TLS12, TLS13};
-use tokio_rustls::rustls::{ClientConfig, SupportedProtocolVersion};
+use tokio_rustls::rustls::{ClientConfig, RootCertStore, SupportedProtocolVersion};
 
 use super::authority::{Authority, Validity};
 use super::handshakes::{assert_refused, connect};
 use crate::certified_name::common_name;
-use crate::files::{certificates, private_key, roots};
+use crate::files::{certificates, private_key};
 use crate::{Acceptor, Callers, Client, ServerName, Trust};
 
 fn authority(params: &mut CertificateParams) {
@@ -130,6 +130,36 @@ async fn each_issuer_of_a_chain_must_be_valid_for_signing_callers() {
 }
 
 #[tokio::test]
+async fn the_refusal_names_the_authority_and_its_defect() {
+    let expired = Authority::with(|params| params.not_after = rcgen::date_time_ymd(2001, 1, 1));
+    expired.sign("server", 1, Validity::Now);
+    let outcome = connect(expired.server("server", Callers::Anyone), expired.client(None), "localhost").await;
+    assert_refused(outcome, r#"InvalidAuthority { name: "CN=ca", reason: "Expired" }"#);
+}
+
+#[tokio::test]
+async fn two_authorities_with_one_name_can_each_have_a_revocation_list() {
+    let (old, new) = (Authority::new(), Authority::new());
+    for (authority, serial) in [(&old, 10), (&new, 20)] {
+        authority.sign("good", serial, Validity::Now);
+        authority.sign("revoked", serial + 1, Validity::Now);
+        authority.revoke(&[serial + 1]);
+    }
+    for file in ["ca.pem", "crl.pem"] {
+        let both = [&old, &new].map(|one| fs::read(one.path(file)).expect("a file"));
+        fs::write(old.path(file), both.concat()).expect("written");
+    }
+    let (trusted_ca, crl) = (old.path("ca.pem"), Some(old.path("crl.pem")));
+    let callers = Callers::Certified { trusted_ca, crl, allowed: Vec::new(), names_user: true };
+    for authority in [&old, &new] {
+        let client = |name| Client { trust: Trust::AnyServer, ..authority.client(Some(name)) };
+        let call = |name| connect(old.server("good", callers.clone()), client(name), "localhost");
+        call("good").await.expect("not revoked");
+        assert_refused(call("revoked").await, "CertificateRevoked");
+    }
+}
+
+#[tokio::test]
 async fn each_revocation_list_of_an_authority_counts() {
     let ours = Authority::new();
     for (serial, name) in (1..).zip(["first", "second", "good"]) {
@@ -166,7 +196,9 @@ async fn call_as_v1(callers: Callers, version: &'static SupportedProtocolVersion
     let key = provider.key_provider.load_private_key(private_key(&folder.join("anna.key")).expect("a key"));
     let identity = CertifiedKey::new(certificates(&folder.join("anna.pem")).expect("a file"), key.expect("a key"));
     let client = ClientConfig::builder_with_provider(provider).with_protocol_versions(&[version]).expect("a version");
-    let client = client.with_root_certificates(roots(&ours.path("ca.pem")).expect("an authority"));
+    let mut roots = RootCertStore::empty();
+    roots.add_parsable_certificates(certificates(&ours.path("ca.pem")).expect("an authority"));
+    let client = client.with_root_certificates(roots);
     let client = client.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(identity)));
     ours.sign("server", 1, Validity::Now);
     let acceptor = Acceptor::new(ours.server("server", callers)).expect("files");
