@@ -49,10 +49,10 @@ pub(crate) struct TlsFlags {
     /// Private key of --peer-cert-file, PEM
     #[arg(long, env = "ETCD_PEER_KEY_FILE")]
     peer_key_file: Option<PathBuf>,
-    /// CA certificates for other members, PEM; members that connect must then show a certificate [default: check only servers, with this machine's CAs]
+    /// CA certificates for peers, PEM. Without this flag, the member accepts every incoming peer, and verifies outgoing connections with this machine's CAs
     #[arg(long, env = "ETCD_PEER_TRUSTED_CA_FILE")]
     peer_trusted_ca_file: Option<PathBuf>,
-    /// Refuses to start without --peer-trusted-ca-file, which requires certificates of members that connect
+    /// Makes --peer-trusted-ca-file mandatory. That flag makes the member require a certificate from each peer
     #[arg(long, env = "ETCD_PEER_CLIENT_CERT_AUTH")]
     peer_client_cert_auth: bool,
     /// Revocation list of the members' certificates, PEM or DER

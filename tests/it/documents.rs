@@ -125,7 +125,7 @@ const BOUNDS: &[(&str, &str, &[&str])] = &[
         &["STREAMS_MAX: u32 = 65_536;", "TENANT_STREAMS_MAX: u32 = 8192;"],
     ),
     ("time to begin a connection", "src/api/options.rs", &["head_deadline: Duration::from_secs(5),"]),
-    ("intermediate certificates in a TLS handshake | 5", "src/tls/verifiers.rs", &["INTERMEDIATES_MAX: usize = 5;"]),
+    ("intermediate certificates in a TLS handshake | 5", "src/tls/trust_store.rs", &["INTERMEDIATES_MAX: usize = 5;"]),
     (
         "time for the body",
         "src/api/connection/request_memory.rs",

@@ -30,7 +30,7 @@ async fn members_over_tls_serve_and_replace_their_leader() {
     write_certificates(folder.path());
     let file = |flag: &str, name: &str| format!("--peer-{flag}-file={}", folder.path().join(name).display());
     let mutual = [file("cert", "cert.pem"), file("key", "key.pem"), file("trusted-ca", "ca.pem")];
-    let mutual: Vec<&str> = mutual.iter().map(String::as_str).chain(["--peer-client-cert-auth"]).collect();
+    let mutual: Vec<&str> = mutual.iter().map(String::as_str).collect();
     for (name, flags) in [("certificates for peers", &mutual[..]), ("own certificates", &["--peer-auto-tls"])] {
         let mut run = Run::start(name, 3, 0, flags).await;
         let leader = run.cluster.leader().await;
