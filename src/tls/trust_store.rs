@@ -19,7 +19,7 @@ use tokio_rustls::rustls::{CertificateError, DistinguishedName, OtherError};
 use webpki::{EndEntityCert, KeyUsage, VerifiedPath, anchor_from_trusted_cert};
 use x509_parser::oid_registry::{OID_PKCS1_SHA1WITHRSA, OID_SHA1_WITH_RSA};
 use x509_parser::prelude::{
-    ASN1Time, CertificateRevocationList, FromDer, ParsedExtension, X509Certificate, X509Version,
+    ASN1Time, CertificateRevocationList, FromDer, ParsedExtension, X509Certificate, X509Name, X509Version,
 };
 
 /// Purpose for which a certificate is presented.
@@ -47,8 +47,13 @@ pub(crate) struct TrustStore {
     authorities: Vec<CertificateDer<'static>>,
     /// The name and the key of each of these authorities, in the same order.
     anchors: Vec<TrustAnchor<'static>>,
-    /// The issuer and the serial number of each revoked certificate.
-    revoked: BTreeSet<(Vec<u8>, Vec<u8>)>,
+    /// The [issuer](comparable) and the serial number of each revoked certificate.
+    revoked: BTreeSet<(String, Vec<u8>)>,
+}
+
+/// A name without its case and its string types. A list and a certificate can encode one issuer differently (RFC 5280, section 7.1).
+fn comparable(name: &X509Name<'_>) -> String {
+    name.to_string().to_lowercase()
 }
 
 fn has_form_of_authority(certificate: &X509Certificate<'_>) -> bool {
@@ -88,7 +93,8 @@ impl TrustStore {
             return Err("indirect revocation lists are not supported: use one list for each authority");
         }
         let serials = list.iter_revoked_certificates().map(|one| one.raw_serial().to_vec());
-        self.revoked.extend(serials.map(|serial| (list.issuer().as_raw().to_vec(), serial)));
+        let issuer = comparable(list.issuer());
+        self.revoked.extend(serials.map(|serial| (issuer.clone(), serial)));
         Ok(())
     }
 
@@ -192,7 +198,7 @@ impl TrustStore {
     ) -> Result<(), CertificateError> {
         check_time(certificate, now)?;
         check_extensions(certificate, purpose)?;
-        let id = (certificate.issuer().as_raw().to_vec(), certificate.raw_serial().to_vec());
+        let id = (comparable(certificate.issuer()), certificate.raw_serial().to_vec());
         if self.revoked.contains(&id) { Err(CertificateError::Revoked) } else { Ok(()) }
     }
 }

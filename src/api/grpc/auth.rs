@@ -47,7 +47,11 @@ impl Auth {
         self.context.answer(method, request, change).await
     }
 
-    async fn hash(&self, password: String) -> Result<Bytes, Status> {
+    /// Hashes the password of a request. Refuses a request that has only a hash, because its user would get the empty password.
+    async fn hash(&self, password: String, hashed_password: &str) -> Result<Bytes, Status> {
+        if password.is_empty() && !hashed_password.is_empty() {
+            return Err(Status::invalid_argument("hashedPassword is not supported: send the field password"));
+        }
         self.context.handle().auth().hash_password(password).await.map_err(status)
     }
 }
@@ -111,9 +115,9 @@ impl pb::auth_server::Auth for Auth {
 
     async fn user_add(&self, request: Request<pb::AuthUserAddRequest>) -> Answer<pb::AuthUserAddResponse> {
         let answered = self.context.answer(Method::UserAdd, request, async |caller, asked| {
-            let pb::AuthUserAddRequest { name, password, options, .. } = asked;
+            let pb::AuthUserAddRequest { name, password, options, hashed_password } = asked;
             let has_password = !options.is_some_and(|options| options.no_password);
-            let password = if has_password { Some(self.hash(password).await?) } else { None };
+            let password = if has_password { Some(self.hash(password, &hashed_password).await?) } else { None };
             let header = self.execute(caller, AuthCommand::UserAdd { name, password }).await?;
             Ok(pb::AuthUserAddResponse { header })
         });
@@ -146,7 +150,7 @@ impl pb::auth_server::Auth for Auth {
         request: Request<pb::AuthUserChangePasswordRequest>,
     ) -> Answer<pb::AuthUserChangePasswordResponse> {
         let answered = self.context.answer(Method::UserChangePassword, request, async |caller, asked| {
-            let password = self.hash(asked.password).await?;
+            let password = self.hash(asked.password, &asked.hashed_password).await?;
             let header = self.execute(caller, AuthCommand::UserChangePassword { name: asked.name, password }).await?;
             Ok(pb::AuthUserChangePasswordResponse { header })
         });

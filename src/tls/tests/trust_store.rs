@@ -4,7 +4,10 @@ use std::path::Path;
 use std::sync::Arc;
 use std::{fs, io};
 
-use rcgen::{BasicConstraints, CertificateParams, CustomExtension, ExtendedKeyUsagePurpose, IsCa, KeyUsagePurpose};
+use rcgen::{
+    BasicConstraints, CertificateParams, CustomExtension, DnType, DnValue, ExtendedKeyUsagePurpose, IsCa,
+    KeyUsagePurpose,
+};
 use tokio::io::duplex;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::crypto::ring;
@@ -157,6 +160,21 @@ async fn two_authorities_with_one_name_can_each_have_a_revocation_list() {
         call("good").await.expect("not revoked");
         assert_refused(call("revoked").await, "CertificateRevoked");
     }
+}
+
+#[tokio::test]
+async fn a_list_can_encode_its_issuer_differently() {
+    let name = DnValue::PrintableString("CA".try_into().expect("printable"));
+    let (ours, lister) =
+        (Authority::new(), Authority::with(|params| params.distinguished_name.push(DnType::CommonName, name)));
+    ours.sign("anna", 1, Validity::Now);
+    lister.revoke(&[1]);
+    let (trusted_ca, crl) = (ours.path("ca.pem"), Some(lister.path("crl.pem")));
+    let callers = Callers::Certified { trusted_ca, crl, allowed: Vec::new(), names_user: true };
+    assert_refused(
+        connect(ours.server("anna", callers), ours.client(Some("anna")), "localhost").await,
+        "CertificateRevoked",
+    );
 }
 
 #[tokio::test]

@@ -395,6 +395,21 @@ async fn a_password_gives_a_token_and_a_wrong_one_tells_nothing() {
 }
 
 #[tokio::test]
+async fn a_hash_without_a_password_does_not_set_the_empty_password() {
+    let member = Member::start().await;
+    let mut auth = auth(&member).await;
+    let (name, hashed_password) = ("anna".to_owned(), "aGFzaA==".to_owned());
+    let refusal = "hashedPassword is not supported: send the field password";
+    let add =
+        pb::AuthUserAddRequest { password: String::new(), hashed_password: hashed_password.clone(), ..add_user(&name) };
+    assert_refused(auth.user_add(add).await, Code::InvalidArgument, refusal);
+    auth.user_add(add_user(&name)).await.expect("a user");
+    let change = pb::AuthUserChangePasswordRequest { name, password: String::new(), hashed_password };
+    assert_refused(auth.user_change_password(change).await, Code::InvalidArgument, refusal);
+    member.stop().await;
+}
+
+#[tokio::test]
 async fn roles_and_permissions_are_told_as_they_were_granted() {
     let member = secured().await;
     let mut auth = auth(&member).await;
