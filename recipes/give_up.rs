@@ -179,10 +179,10 @@ impl GiveUp {
                 }
             }
         }
-        let (keys, ends_session) = (keys_of(&kv, &record, ledger)?, ledger.ends_with(kv.lease, &kv.key));
+        let keys = keys_of(&kv, &record, ledger)?;
         // A notice reads, so it comes before the deletions.
         match &self.extent {
-            GiveUpExtent::Broken(notice) if !ends_session => notice.write(kv.lease, ledger)?,
+            GiveUpExtent::Broken(notice) if !ledger.ends_with(kv.lease, &keys) => notice.write(kv.lease, ledger)?,
             _ => {}
         }
         keys.iter().try_for_each(|key| ledger.delete(key))?;
@@ -204,7 +204,7 @@ impl TakeBack {
         let Some(record) = record else { return Ok(GiveUpOutcome::NotHeld) };
         if !self.may_end_lease {
             let claim = ClaimRecord::of(&record);
-            if keys_of(&record, &claim, ledger)?.iter().any(|key| ledger.ends_with(self.lease, key)) {
+            if ledger.ends_with(self.lease, &keys_of(&record, &claim, ledger)?) {
                 return Ok(GiveUpOutcome::Stays { holds: claim.hold_count() });
             }
         }

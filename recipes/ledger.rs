@@ -122,8 +122,8 @@ pub trait Ledger {
         true
     }
 
-    /// Whether the lease ends with this key.
-    fn ends_with(&self, id: LeaseId, key: &Bytes) -> bool;
+    /// Whether the lease ends if the proposer deletes these keys.
+    fn ends_with(&self, id: LeaseId, keys: &[Bytes]) -> bool;
 
     /// The first `limit` keys of `range` in byte order. The read ends early with the key whose value brings the size of
     /// all values above `bytes_max`.

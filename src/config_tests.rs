@@ -85,7 +85,7 @@ fn settings_of_ten_projects_are_accepted() {
         assert_eq!(settings.listen.len(), sockets, "{project}: {:?}", settings.listen);
         let callers = settings.client_tls.map(|tls| tls.callers);
         assert_eq!(matches!(callers, Some(::tls::Callers::Certified { .. })), is_certified, "{project}: {callers:?}");
-        let peers = settings.node.peer_tls.is_none_or(|tls| tls.client_cert_auth);
+        let peers = settings.node.peer_tls.is_none_or(|tls| tls.checks_callers());
         assert!(peers, "{project}: all that have certificates for members want to see them");
     }
 }
@@ -295,7 +295,7 @@ fn certificates_are_given_or_made() {
     assert_eq!(made.client_tls.expect("TLS").cert, folder.path().join("fixtures/client/cert.pem"));
     let of_peers = made.node.peer_tls.expect("TLS");
     assert_eq!(of_peers.cert, folder.path().join("fixtures/peer/cert.pem"));
-    assert_eq!((of_peers.trust, of_peers.client_cert_auth), (::tls::Trust::AnyServer, false));
+    assert_eq!((of_peers.checks_callers(), of_peers.trust), (false, ::tls::Trust::AnyServer));
     let machine = settings(&["--peer-cert-file=a", "--peer-key-file=b", peer]).unwrap().node.peer_tls.expect("TLS");
     assert_eq!(machine.trust, ::tls::Trust::Machine);
 }
@@ -310,7 +310,7 @@ fn a_cluster_secret_stands_for_certificates() {
     let of_peers = settings.node.peer_tls.expect("TLS");
     assert_eq!(of_peers.cert, PathBuf::from("data/fixtures/peer/cert.pem"));
     assert_eq!(of_peers.trust, ::tls::Trust::Authorities("data/fixtures/peer/ca.pem".into()));
-    assert!(of_peers.client_cert_auth);
+    assert!(of_peers.checks_callers());
 }
 
 /// The program uses, ignores or refuses each flag of etcd, but none is unknown.
@@ -458,7 +458,7 @@ fn peers_are_told_by_their_hosts_or_by_their_common_names() {
     let flags = with(&["--peer-client-cert-auth", "--peer-cert-allowed-cn=a,b"]);
     let allowed = settings(&flags).unwrap().node.peer_tls.unwrap().allowed;
     assert_eq!(allowed, ["a", "b"].map(|name| ::tls::CertifiedName::Common(name.to_owned())));
-    assert!(settings(&with(&[])).unwrap().node.peer_tls.unwrap().client_cert_auth, "etcd 3.6 requires a certificate");
+    assert!(settings(&with(&[])).unwrap().node.peer_tls.unwrap().checks_callers(), "etcd 3.6 requires a certificate");
     assert!(refusal(&[files[0], files[1], url, "--peer-cert-allowed-cn=a"]).contains("need --peer-trusted-ca-file"));
     let both = ["--peer-client-cert-auth", "--peer-cert-allowed-cn=a", "--peer-cert-allowed-hostname=b"];
     assert!(refusal(&with(&both)).contains("exclude each other"));

@@ -234,7 +234,7 @@ impl Ledger for MemoryLedger {
         assert!(self.grant(id, ttl), "lease {id} is in use");
     }
 
-    fn ends_with(&self, _: LeaseId, _: &Bytes) -> bool {
+    fn ends_with(&self, _: LeaseId, _: &[Bytes]) -> bool {
         false
     }
 

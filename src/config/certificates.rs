@@ -200,22 +200,20 @@ impl TlsFlags {
             (Some(_), None, _) | (None, Some(_), _) => bail!("--peer-cert-file and --peer-key-file need each other"),
         };
         let (crl, allowed, policy) = (None, Vec::new(), self.policy()?);
-        let tls = PeerTls { cert, key, trust, client_cert_auth: false, crl, allowed, policy };
+        let tls = PeerTls { cert, key, trust, crl, allowed, policy };
         Ok(Some(if is_served { self.checking_callers(tls)? } else { tls }))
     }
 
     /// Adds the checks of connecting peers that the flags require.
     fn checking_callers(&self, tls: PeerTls) -> Result<PeerTls> {
         let (crl, allowed) = (self.peer_crl_file.clone(), self.allowed_peers()?);
-        // As in etcd, the authorities alone make a member require certificates.
-        let client_cert_auth = matches!(tls.trust, Trust::Authorities(_));
-        if !client_cert_auth {
+        if !tls.checks_callers() {
             ensure!(!self.peer_client_cert_auth, "--peer-client-cert-auth needs --peer-trusted-ca-file");
             ensure!(crl.is_none(), "--peer-crl-file needs --peer-trusted-ca-file");
             let needed = "--peer-cert-allowed-hostname and --peer-cert-allowed-cn need --peer-trusted-ca-file";
             ensure!(allowed.is_empty(), "{needed}");
         }
-        Ok(PeerTls { client_cert_auth, crl, allowed, ..tls })
+        Ok(PeerTls { crl, allowed, ..tls })
     }
 
     /// Returns the names that certificates of peers may have. As in etcd, all are host names, or all are common names.

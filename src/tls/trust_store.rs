@@ -34,11 +34,18 @@ pub(crate) enum Purpose {
 const INTERMEDIATES_MAX: usize = 5;
 
 /// An authority of a chain that may not sign this chain.
-#[derive(Debug, thiserror::Error)]
+#[derive(thiserror::Error)]
 #[error("the authority {name} may not sign this chain: {reason}")]
 struct InvalidAuthority {
     name: String,
     reason: String,
+}
+
+/// Writes the sentence, because rustls prints the errors of a verifier in their debug form.
+impl std::fmt::Debug for InvalidAuthority {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        std::fmt::Display::fmt(self, f)
+    }
 }
 
 /// The authorities that are trusted, and the certificates that they have revoked.

@@ -31,10 +31,8 @@ pub struct Tls {
     pub cert: PathBuf,
     /// Its private key.
     pub key: PathBuf,
-    /// Servers that this member trusts when it calls them.
+    /// Servers that this member trusts when it calls them. If these are authorities, callers also need a certificate of one, as in etcd.
     pub trust: Trust,
-    /// Whether callers must show a certificate of an authority that `trust` names.
-    pub client_cert_auth: bool,
     /// Revocation list (CRL) for the certificates of callers.
     pub crl: Option<PathBuf>,
     /// Names for callers. If there are any, a certificate of a caller must contain one of them.
@@ -44,29 +42,25 @@ pub struct Tls {
 }
 
 impl Tls {
+    /// Whether callers must show a certificate.
+    #[must_use]
+    pub fn checks_callers(&self) -> bool {
+        self.callers() != Callers::Anyone
+    }
+
     pub(crate) fn acceptor(&self) -> Result<Acceptor, TlsError> {
         Acceptor::new(Server {
             cert: self.cert.clone(),
             key: self.key.clone(),
-            callers: self.callers()?,
+            callers: self.callers(),
             policy: self.policy.clone(),
             protocols: PROTOCOLS,
         })
     }
 
-    fn callers(&self) -> Result<Callers, TlsError> {
-        match (self.client_cert_auth, &self.trust) {
-            (false, _) => Ok(Callers::Anyone),
-            (true, Trust::Authorities(trusted_ca)) => Ok(Callers::Certified {
-                names_user: false,
-                trusted_ca: trusted_ca.clone(),
-                crl: self.crl.clone(),
-                allowed: self.allowed.clone(),
-            }),
-            (true, Trust::Machine | Trust::AnyServer) => Err(TlsError::Policy(
-                "the certificates of callers cannot be checked without trusted authorities".to_owned(),
-            )),
-        }
+    fn callers(&self) -> Callers {
+        let Trust::Authorities(trusted_ca) = self.trust.clone() else { return Callers::Anyone };
+        Callers::Certified { names_user: false, trusted_ca, crl: self.crl.clone(), allowed: self.allowed.clone() }
     }
 
     pub(crate) fn connector(&self) -> Result<Connector, TlsError> {

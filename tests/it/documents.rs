@@ -407,11 +407,11 @@ const BOUNDS: &[(&str, &str, &[&str])] = &[
         ],
     ),
     (
-        "data attached to a lease | 20,000 keys and 100,000 KiB",
+        "data attached to a lease | 5,000 keys and 100,000 KiB",
         "src/state/data_size.rs",
         &[
             "USER_KIB_MAX: i64 = if cfg!(test) { 500 } else { 100_000 };",
-            "KEYS_MAX: i64 = if cfg!(test) { 500 } else { 20_000 };",
+            "KEYS_MAX: i64 = if cfg!(test) { 500 } else { 5_000 };",
         ],
     ),
     (

@@ -28,7 +28,6 @@ impl ServerFlags {
             cert,
             key,
             trust: Trust::Authorities(certificate.authorities()),
-            client_cert_auth: true,
             crl: None,
             allowed: Vec::new(),
             policy: self.tls.policy()?,

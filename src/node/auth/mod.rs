@@ -253,7 +253,8 @@ impl AccessControl<'_> {
     }
 
     /// Whether a client could end a lease by its claim, with the users and roles that [`Self::if_enabled`] returned earlier. Unless the
-    /// claim `is_new`, the client must own the lease: the owner can attach keys later that other clients may not delete.
+    /// claim `is_new`, the client must own the lease: the owner can attach keys later that other clients may not delete. A client
+    /// without a login owns no lease.
     pub(crate) fn could_end(
         self,
         earlier: Option<Arc<Auth>>,
@@ -262,7 +263,7 @@ impl AccessControl<'_> {
         is_new: bool,
     ) -> bool {
         let is_owner = || self.handle.leases().info(lease).is_some_and(|info| identity.owns(&info.owner));
-        earlier.is_none_or(|auth| (is_new || is_owner()) && self.permit_renewal_by(&auth, identity, lease).is_ok())
+        earlier.map_or(is_new, |auth| (is_new || is_owner()) && self.permit_renewal_by(&auth, identity, lease).is_ok())
     }
 
     fn permit_renewal_by(self, auth: &Auth, identity: &Identity, lease: LeaseId) -> Result<(), Rejection> {

@@ -197,3 +197,37 @@ impl Decision {
         })
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use model::LeaseId;
+    use recipes::Session;
+
+    use super::*;
+    use crate::testing;
+
+    #[tokio::test]
+    async fn a_wait_from_before_authentication_takes_back_only_its_own_claim() {
+        let directory = tempfile::tempdir().unwrap();
+        let node = testing::start(directory.path().join("a")).await;
+        let (handle, prefix) = (node.handle(), Bytes::from("/locks/x/"));
+        let grant = async || handle.leases().grant(Identity::default(), LeaseId::NONE, 600).await.unwrap().1;
+        let (holder, other, own) = (grant().await, grant().await, grant().await);
+        let claim = |lease, seconds| {
+            let (session, places) = (Session::Existing(lease), vec![Place::Mutex { prefix: prefix.clone() }]);
+            let (enqueue, meta) = (Enqueue::Enqueue { waiting_max: None }, Default::default());
+            let recipe = recipes::Claim { session, places, record: None, enqueue, hold: None, meta, is_dated: false };
+            let options = WaitOptions { wait: Duration::from_secs(seconds), keep_place: true };
+            handle.locks().claim_mutex(Identity::default(), prefix.clone(), recipe, GiveUpExtent::IfUnseen, options)
+        };
+        for lease in [holder, other] {
+            claim(lease, 0).await.unwrap();
+        }
+        // The log has both claims before the first of the changes.
+        let (repeated, new, _) = tokio::join!(biased; claim(other, 60), claim(own, 60), testing::enable_auth(&handle));
+        assert!(repeated.is_err() && new.is_err());
+        assert_eq!([other, own].map(|lease| handle.leases().keys(lease).len()), [1, 0]);
+        drop(handle);
+        node.stop().await.unwrap();
+    }
+}

@@ -18,7 +18,7 @@ const HOUR_MS: u64 = 3_600_000;
 
 /// [Weight](state::DataSize::weight) of the answers on a lease at which the member uses the next lease. One log entry deletes all
 /// answers of a lease, and other writes wait for it.
-const LEASE_WEIGHT_MAX: i64 = if cfg!(test) { 2 } else { 25_000 };
+const LEASE_WEIGHT_MAX: i64 = if cfg!(test) { 2 } else { state::DataSize::USER_LEASE_KEYS_MAX };
 
 /// Number of low bits that contain the hour in the number of a lease. The other bits count the leases of this hour.
 const HOUR_BITS: u32 = 20;

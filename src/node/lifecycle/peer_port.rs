@@ -58,7 +58,7 @@ impl PeerPort {
 /// Whether a process on another machine can act as a member.
 pub(crate) fn is_open_to_strangers(config: &Config) -> bool {
     let (PeerListen::At(urls) | PeerListen::IfFree(urls)) = &config.peer_listen;
-    let checks_callers = config.peer_tls.as_ref().is_some_and(|tls| tls.client_cert_auth);
+    let checks_callers = config.peer_tls.as_ref().is_some_and(|tls| tls.checks_callers());
     !urls.iter().all(|url| is_closed_to_strangers(url, checks_callers))
 }
 

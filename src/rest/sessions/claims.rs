@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
+use model::Rejection;
 use node::Claim;
 use recipes::names::{Namespace, SessionId};
 use recipes::{ClaimRecord, ResourceKind};
@@ -41,18 +42,21 @@ impl SessionClaim {
 }
 
 /// The claims of a session, without claims that the caller may not read.
-pub(crate) async fn claims_of(at: ReadAt<'_>, namespace: &Namespace, session: SessionId) -> Vec<SessionClaim> {
-    let ReadAt { rest, caller, .. } = at;
+pub(crate) async fn claims_of(
+    at: ReadAt<'_>,
+    namespace: &Namespace,
+    session: SessionId,
+) -> Result<Vec<SessionClaim>, node::Error> {
     let mut claims = Vec::new();
     for resource in claimed_resources(at, namespace, session).await.into_iter().take(CLAIMS_MAX) {
-        if let Ok(Some(claim)) =
-            rest.handle.locks().known_claim_of(caller, &resource.claimable(), session.lease()).await
-        {
-            claims.push(SessionClaim::of(&resource, &claim));
+        match at.rest.handle.locks().known_claim_of(at.caller, &resource.claimable(), session.lease()).await {
+            Ok(claim) => claims.extend(claim.map(|claim| SessionClaim::of(&resource, &claim))),
+            Err(node::Error::Rejected(Rejection::PermissionDenied)) => {}
+            Err(error) => return Err(error),
         }
         consume_budget().await;
     }
-    claims
+    Ok(claims)
 }
 
 /// The resources on which the session has claims. For a claim on a lock set this is the set, without its locks.

@@ -20,7 +20,7 @@ use bytes::Bytes;
 use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
-use model::{KeyRange, Revision, Right};
+use model::{KeyRange, Rejection, Revision, Right};
 use node::{Claim, DisconnectGrace, MemoryReservation, SessionChange, SessionFact, SessionFeed};
 use recipes::ResourceKind;
 use recipes::names::{Namespace, SessionId};
@@ -157,7 +157,7 @@ pub(crate) async fn follow(
         frames: VecDeque::new(),
     };
     events.set_interval();
-    events.read_claims(|_, _| true).await;
+    events.try_read_claims(|_, _| true).await.map_err(Problem::of_read)?;
     events.count_claims().map_err(Problem::of_read)?;
     let claims = events.claims.values().map(|known| known.claim.clone()).collect();
     events.frames = VecDeque::from([Frame::event("session", &SessionState { session, claims })]);
@@ -320,7 +320,9 @@ impl SessionEvents {
         match self.rest.handle.sessions().follow(self.id.lease()).await {
             Ok(feed) => {
                 self.feed = feed;
-                if self.has_ended() {
+                // During the gap, the client may have opened a session with this id in another namespace.
+                let record = self.namespace.session_record(self.id);
+                if self.has_ended() || !self.rest.handle.leases().has_key_below(self.id.lease(), &record) {
                     return self.end();
                 }
                 self.read_claims(|_, _| true).await;
@@ -368,13 +370,21 @@ impl SessionEvents {
         !self.rest.handle.leases().exists_for(&self.caller, self.id.lease())
     }
 
-    /// Reads new claims, and known claims for which `is_touched` is true. Checks that the other claims still exist. Sends all
-    /// differences.
+    /// As [`Self::try_read_claims`]. After an error, the client gets the reason when it connects again.
     async fn read_claims(&mut self, is_touched: impl Fn(&Resource, &KnownClaim) -> bool) {
+        let _ = self.try_read_claims(is_touched).await;
+    }
+
+    /// Reads new claims, and known claims for which `is_touched` is true. Checks that the other claims still exist. Sends all
+    /// differences. An error ends the stream, because the stream could miss a grant or a loss.
+    async fn try_read_claims(
+        &mut self,
+        is_touched: impl Fn(&Resource, &KnownClaim) -> bool,
+    ) -> Result<(), node::Error> {
         let _turn = self.rest.rendering.turn_to_read(&self.caller).await;
         // The end of a session has an event of its own.
         if self.has_ended() {
-            return;
+            return Ok(());
         }
         let mut before = std::mem::take(&mut self.claims);
         for resource in claimed_resources(self.rest.latest(&self.caller), &self.namespace, self.id).await {
@@ -396,14 +406,17 @@ impl SessionEvents {
             match (known, found) {
                 (known, Ok(Some(claim))) => self.update_claim(resource, known, claim),
                 (Some(known), Ok(None)) => self.remove_claim(known).await,
-                // The stream could miss a loss, so the client must connect again.
-                (Some(_), Err(_)) => self.stop(),
-                (None, Ok(None) | Err(_)) => {}
+                (None, Ok(None) | Err(node::Error::Rejected(Rejection::PermissionDenied))) => {}
+                (_, Err(error)) => {
+                    self.stop();
+                    return Err(error);
+                }
             }
         }
         for gone in before.into_values() {
             self.remove_claim(gone).await;
         }
+        Ok(())
     }
 
     fn update_claim(&mut self, resource: Resource, known: Option<KnownClaim>, claim: Claim) {

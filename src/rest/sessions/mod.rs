@@ -203,7 +203,7 @@ pub(crate) async fn show(
     let (revision, life) = (rest.handle.revision(), Lifetime::of_key(&rest, &kv));
     let (expires_in, claims) = tokio::join!(expires_in(&rest, &kv), claims_of(rest.latest(&caller), &namespace, id));
     let session = Session { expires_in, ..Session::of(&rest, id, SessionRecord::of(&kv), life, revision) };
-    let state = SessionState { session, claims };
+    let state = SessionState { session, claims: claims.map_err(Problem::of_read)? };
     Ok(reply(StatusCode::OK, revision, [], &state))
 }
 

@@ -211,7 +211,7 @@ impl Machine {
         let (outcome, written) = self.write(group, Caller { identity, rights }, |batch, _| command(batch))?;
         if !rights.is_all() {
             written.events.iter().try_for_each(|event| refuse_forgery(&event.kv.key, event.kv.lease))?;
-            self.shared.leases.read().admit(&written.events)?;
+            self.shared.leases.read().admit(&written.events, identity)?;
         }
         self.shared.tenants.read().admit(&written.events)?;
         self.take_in(group, written)?;

@@ -40,6 +40,10 @@ const ENDED_KEYS_MAX: usize = if cfg!(test) { 100 } else { 26_000 };
 /// Number of keys that cost as much as the end of a lease.
 const ENDED_LEASE_KEYS: usize = 4;
 
+/// Maximum number of further keys that one command of a user deletes with several leases. The member reads them one by one, as the keys of
+/// one lease.
+const FURTHER_KEYS_MAX: i64 = if cfg!(test) { 60 } else { DataSize::USER_LEASE_KEYS_MAX };
+
 /// Weight of the lines that the end of a lease examines, from which they make that end long.
 const LONG_LINES_WEIGHT: i64 = LINE_WEIGHT_MAX / 25;
 
@@ -144,7 +148,8 @@ pub(crate) fn end_without_key(
         // The data on one lease is limited when it is attached.
         let is_first = size == DataSize::default();
         size = size + DataSize { keys: rest.len() as i64, ..batch.leases().read().size(*lease) };
-        if !is_first && size.weight() > COST_MAX as i64 {
+        let has_many_keys = size.keys > FURTHER_KEYS_MAX && !rights.is_all();
+        if !is_first && (has_many_keys || size.weight() > COST_MAX as i64) {
             return Err(Rejection::RequestTooLarge.into());
         }
         delete_all(batch, rest, &succession)?;

@@ -186,7 +186,8 @@ impl Ledger for BatchLedger<'_, '_> {
         }
         if !self.caller.rights.is_all() {
             refuse_notice(&key, lease)?;
-            self.batch.leases().read().admit_to(lease, DataSize { keys: 1, kib: 0 })?;
+            // A recipe writes few keys on one lease, so it can exceed the limits only by those.
+            self.batch.leases().read().admit_to(lease, DataSize { keys: 1, kib: 1 }, self.caller.identity)?;
         }
         let put = PutRequest { key, value, lease, ..PutRequest::default() };
         self.batch.check_put(&put)?;
@@ -222,8 +223,10 @@ impl Ledger for BatchLedger<'_, '_> {
         self.batch.leases().read().info(id).is_some_and(|lease| self.caller.identity.owns(&lease.owner))
     }
 
-    fn ends_with(&self, id: LeaseId, key: &Bytes) -> bool {
-        self.batch.leases().read().ends_with(id, key)
+    fn ends_with(&self, id: LeaseId, keys: &[Bytes]) -> bool {
+        let (leases, Caller { identity, rights }) = (self.batch.leases().read(), self.caller);
+        let stays = |key: &Bytes| !keys.contains(key) && !self.batch.has_written(key);
+        keys.iter().any(|key| leases.is_granted_for(id, key)) && leases.ends_for(id, identity, rights, stays)
     }
 
     fn read(&self, range: &KeyRange, limit: usize, bytes_max: usize) -> Result<Vec<KeyValue>, ReadError> {

@@ -309,7 +309,7 @@ impl<'a> WriteBatch<'a> {
         let without = |event: &Event| {
             let lease = event.previous.as_ref()?.lease;
             let is_taken = lease.is_some() && event.kv.lease != lease && !self.is_ending(lease);
-            (is_taken && self.leases.read().ends_with(lease, &event.kv.key)).then_some(lease)
+            (is_taken && self.leases.read().is_granted_for(lease, &event.kv.key)).then_some(lease)
         };
         self.events.iter().filter_map(without).collect()
     }

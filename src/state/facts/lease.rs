@@ -76,6 +76,11 @@ impl Lease {
             .encode()
     }
 
+    /// Whether the lease has an owner other than `client`. A deleted user counts as an owner.
+    fn is_of_another(&self, client: &Identity) -> bool {
+        !self.owner.is_empty() && !client.owns(&self.owner)
+    }
+
     /// A lease without keys belongs to its owner alone. One with keys belongs to every client that may write all of
     /// them, as in etcd. The owner needs less: a right to each key that it has attached itself, directly or by a recipe.
     /// Until it has attached one, nothing shows the tenant of the lease. So a token must have the rights of the granting one.
@@ -115,13 +120,13 @@ impl Lease {
         cause.is_some_and(|cause| self.keys.contains(&cause))
     }
 
-    /// Whether the lease has a claim in another namespace than its own [key](LeaseInfo::key), and the claim `stays` after the command. The
-    /// namespace `-` has only the records of claims.
-    fn has_claim_elsewhere(&self, id: LeaseId, stays: impl Fn(&Bytes) -> bool) -> bool {
+    /// Whether the lease has a key of a recipe in another namespace than its own [key](LeaseInfo::key), and that key `stays` after the
+    /// command. The namespace `-` has only the records of claims.
+    fn has_recipe_key_elsewhere(&self, id: LeaseId, stays: impl Fn(&Bytes) -> bool) -> bool {
         let (home, end_of_claims) = (self.key.as_deref().and_then(namespace), contender_key(b"/", id));
         let is_elsewhere = |name| name != home && name != Some(VERBATIM_NAMESPACE.as_bytes());
-        let is_claim = |key: &Bytes| key.ends_with(&end_of_claims) || is_managed(key);
-        self.keys.iter().any(|key| is_elsewhere(namespace(key)) && is_claim(key) && stays(key))
+        let is_of_recipe = |key: &Bytes| key.ends_with(&end_of_claims) || is_managed(key);
+        self.keys.iter().any(|key| is_elsewhere(namespace(key)) && is_of_recipe(key) && stays(key))
     }
 
     /// Whether the owner needs no right to this key. For a leadership, a right to the key of the candidacy is enough, because other clients can
@@ -247,23 +252,22 @@ impl LeaseTable {
     }
 
     /// Refuses events that would add keys or data to a lease beyond the limits for users other than root.
-    pub(crate) fn admit(&self, events: &[Event]) -> Result<(), Rejection> {
+    pub(crate) fn admit(&self, events: &[Event], identity: &Identity) -> Result<(), Rejection> {
         let mut added = BTreeMap::<LeaseId, DataSize>::new();
         for event in events.iter().filter(|event| event.kv.lease.is_some()) {
             let attached = event.previous.as_ref().filter(|previous| previous.lease == event.kv.lease);
             let sum = added.entry(event.kv.lease).or_default();
             *sum = *sum + DataSize::of(&event.kv) - attached.map(DataSize::of).unwrap_or_default();
         }
-        added
-            .into_iter()
-            .filter(|(_, added)| added.keys > 0 || added.kib > 0)
-            .try_for_each(|(id, added)| self.admit_to(id, added))
+        added.into_iter().try_for_each(|(id, added)| self.admit_to(id, added, identity))
     }
 
-    /// Refuses to add data to a lease beyond these limits.
-    pub(crate) fn admit_to(&self, id: LeaseId, added: DataSize) -> Result<(), Rejection> {
+    /// Refuses to add data to a lease beyond these limits. Other clients can fill only half of a lease, so its owner always has room.
+    pub(crate) fn admit_to(&self, id: LeaseId, added: DataSize, identity: &Identity) -> Result<(), Rejection> {
+        let shares = if self.leases.get(&id).is_some_and(|lease| lease.is_of_another(identity)) { 2 } else { 1 };
         let size = self.size(id) + added;
-        let fits = size.keys <= DataSize::USER_LEASE_KEYS_MAX && size.kib <= DataSize::USER_KIB_MAX;
+        let fits = (added.keys <= 0 || size.keys <= DataSize::USER_LEASE_KEYS_MAX / shares)
+            && (added.kib <= 0 || size.kib <= DataSize::USER_KIB_MAX / shares);
         if fits { Ok(()) } else { Err(Rejection::RequestTooLarge) }
     }
 
@@ -279,8 +283,8 @@ impl LeaseTable {
         self.leases.get(&id).is_some_and(|lease| lease.keys.contains(key))
     }
 
-    /// Whether a lease ends with this key.
-    pub(crate) fn ends_with(&self, id: LeaseId, key: &[u8]) -> bool {
+    /// Whether a lease was granted for this key. [`Self::ends_for`] decides whether the lease ends with the key.
+    pub(crate) fn is_granted_for(&self, id: LeaseId, key: &[u8]) -> bool {
         self.leases.get(&id).is_some_and(|lease| lease.key.as_deref() == Some(key))
     }
 
@@ -327,7 +331,7 @@ impl LeaseTable {
                 let has_record = id.is_some() && is_session_record(&kv.key, id) && !ended.contains(&id);
                 if has_record { self.leases.get(&id) } else { None }
             };
-            let is_foreign = |lease: &Lease| !lease.owner.is_empty() && !identity.owns(&lease.owner);
+            let is_foreign = |lease: &Lease| lease.is_of_another(identity);
             if is_moved && lease_with_record(kv.lease).is_some_and(is_foreign) {
                 return Err(Rejection::PermissionDenied);
             }
@@ -377,7 +381,7 @@ impl LeaseTable {
 
     /// See [`Reader::is_foreign`](crate::Reader::is_foreign).
     pub(crate) fn is_foreign(&self, id: LeaseId, identity: &Identity) -> bool {
-        let is_of_another = |lease: &Lease| lease.is_chosen && !lease.owner.is_empty() && !identity.owns(&lease.owner);
+        let is_of_another = |lease: &Lease| lease.is_chosen && lease.is_of_another(identity);
         !identity.user.is_empty() && self.leases.get(&id).is_some_and(is_of_another)
     }
 
@@ -402,7 +406,7 @@ impl LeaseTable {
             };
             let is_exempt = |key: &Bytes| is_given(key) || is_session_record(key, id);
             let is_own_key = |key: &Bytes| lease.key.as_ref() == Some(key);
-            !lease.has_claim_elsewhere(id, stays)
+            !lease.has_recipe_key_elsewhere(id, stays)
                 && lease.is_within(rights, &OWN_KEYS, paid, is_exempt)
                 && (is_owner || lease.is_within(rights, &[Right::Write], paid, |key| is_exempt(key) || is_own_key(key)))
         })

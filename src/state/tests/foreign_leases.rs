@@ -4,12 +4,13 @@ use bytes::Bytes;
 use model::{Command, Identity, LeaseId, Op, PutRequest, Rejection, Right, TxnRequest};
 use recipes::sync::{Arrive, Take};
 use recipes::{
-    Enqueue, Idempotent, IdempotentOutcome, OpenSession, Proclaim, Session, SessionRecord, ValueMetadata, contender_key,
+    Enqueue, GiveUp, GiveUpExtent, Idempotent, IdempotentOutcome, Notice, OpenSession, Proclaim, Session,
+    SessionRecord, ValueMetadata, contender_key,
 };
 
 use super::grants::{secured, subject, writer_of};
 use super::rig::{Rig, bytes, delete, grant, lock, put, put_leased, put_request};
-use crate::Outcome;
+use crate::{DataSize, Outcome};
 
 const READ_WRITE: [Right; 2] = [Right::Read, Right::Write];
 
@@ -274,4 +275,66 @@ fn the_right_to_take_part_replaces_no_key_of_another_lease() {
     };
     assert_eq!(run(&mut rig, &guest, join("/a/groups/taken/")), Err(Rejection::PermissionDenied));
     run(&mut rig, &guest, join("/a/groups/free/")).unwrap();
+}
+
+/// Takes a lock with a session that is opened for this claim.
+fn lock_with_new_session(rig: &mut Rig, who: &Identity, prefix: &str, lease: i64) {
+    let claim = lock(prefix, Session::New(session("a", lease)), Enqueue::TryOnly);
+    run(rig, who, Command::Recipe(recipes::Command::Claim(claim).encode())).unwrap();
+}
+
+#[test]
+fn the_leases_that_end_with_one_delete_share_the_limit_for_their_further_keys() {
+    let (mut rig, user) = (secured(), subject("u", &READ_WRITE, "/a/"));
+    for lease in [1, 2] {
+        lock_with_new_session(&mut rig, &user, &format!("/a/locks/{lease}/"), lease);
+        for number in 0..30 {
+            run(&mut rig, &user, put_leased(&format!("/a/own/{lease}/{number}"), lease)).unwrap();
+        }
+    }
+    // Each session also has its record.
+    assert_eq!(run(&mut rig, &user, delete("/a/locks/", "/a/locks0")), Err(Rejection::RequestTooLarge));
+    run(&mut rig, &user, delete("/a/own/1/0", "/a/own/1/10")).unwrap();
+    run(&mut rig, &user, delete("/a/locks/", "/a/locks0")).unwrap();
+    assert_eq!(rig.reader().leases(), []);
+}
+
+#[test]
+fn other_clients_fill_only_half_of_a_lease() {
+    let mut rig = secured();
+    let (owner, other) = (subject("owner", &READ_WRITE, "/"), subject("other", &READ_WRITE, "/shared/"));
+    let tenth = "v".repeat(DataSize::USER_KIB_MAX as usize / 10 * 1024);
+    let enlarge = |key: &str| Command::Put(PutRequest { ignore_lease: true, ..put_request(key, &tenth) });
+    run(&mut rig, &owner, grant(1)).unwrap();
+    let keys: Vec<String> = (0..11).map(|number| format!("/shared/{number}")).collect();
+    for key in &keys {
+        run(&mut rig, &owner, put_leased(key, 1)).unwrap();
+    }
+    let mut enlarged =
+        |who, keys: &[String]| keys.iter().filter(|key| run(&mut rig, who, enlarge(key)).is_ok()).count();
+    assert_eq!((enlarged(&other, &keys), enlarged(&owner, &keys[5..])), (5, 5));
+
+    run(&mut rig, &owner, grant(2)).unwrap();
+    run(&mut rig, &owner, put_leased("/shared/first", 2)).unwrap();
+    let is_attached = |number: &i64| run(&mut rig, &other, put_leased(&format!("/shared/k/{number}"), 2)).is_ok();
+    assert_eq!(
+        (1..DataSize::USER_LEASE_KEYS_MAX).take_while(is_attached).last(),
+        Some(DataSize::USER_LEASE_KEYS_MAX / 2 - 1)
+    );
+    run(&mut rig, &owner, put_leased("/private/k", 2)).unwrap();
+}
+
+#[test]
+fn a_session_that_outlives_its_broken_claim_gets_the_notice() {
+    let (mut rig, owner) = (secured(), subject("owner", &READ_WRITE, "/"));
+    for (lease, other_key, stays) in [(1, "/b/locks/x/1", true), (2, "/a/locks/y/2", false)] {
+        lock_with_new_session(&mut rig, &owner, "/a/locks/x/", lease);
+        run(&mut rig, &owner, put_leased(other_key, lease)).unwrap();
+        let notice = Notice { key: bytes(&format!("/a/_notices/{lease}")), value: bytes("broken") };
+        let (record, extent) = (bytes(&format!("/a/locks/x/{lease}")), GiveUpExtent::Broken(notice.clone()));
+        let give_up = recipes::Command::from(GiveUp { record, token: None, extent });
+        run(&mut rig, &owner, Command::Recipe(give_up.encode())).unwrap();
+        let lease = LeaseId::new(lease);
+        assert_eq!((rig.reader().has_lease(lease), rig.reader().is_attached(lease, &notice.key)), (stays, stays));
+    }
 }

@@ -404,8 +404,8 @@ impl Ledger for Reference {
         self.bound.extend(key.map(|key| (key.clone(), id)));
     }
 
-    fn ends_with(&self, id: LeaseId, key: &Bytes) -> bool {
-        self.bound.get(key) == Some(&id)
+    fn ends_with(&self, id: LeaseId, keys: &[Bytes]) -> bool {
+        keys.iter().any(|key| self.bound.get(key) == Some(&id))
     }
 
     fn read(&self, range: &KeyRange, limit: usize, bytes_max: usize) -> Answer<Vec<KeyValue>> {

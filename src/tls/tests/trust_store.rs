@@ -137,7 +137,7 @@ async fn the_refusal_names_the_authority_and_its_defect() {
     let expired = Authority::with(|params| params.not_after = rcgen::date_time_ymd(2001, 1, 1));
     expired.sign("server", 1, Validity::Now);
     let outcome = connect(expired.server("server", Callers::Anyone), expired.client(None), "localhost").await;
-    assert_refused(outcome, r#"InvalidAuthority { name: "CN=ca", reason: "Expired" }"#);
+    assert_refused(outcome, "the authority CN=ca may not sign this chain: Expired");
 }
 
 #[tokio::test]

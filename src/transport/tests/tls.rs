@@ -50,7 +50,6 @@ impl Files {
             cert,
             key,
             trust: Trust::Authorities(trusted_ca),
-            client_cert_auth: true,
             crl: None,
             allowed: Vec::new(),
             policy: Policy::default(),
@@ -100,7 +99,7 @@ async fn a_caller_of_another_authority_is_served_only_where_none_is_asked_for() 
     let stranger = Tls { trust: Trust::Authorities(ours.path("ca.pem")), ..other.tls() };
     let (url, _stop) = serve(&ours.tls()).await;
     dial(&stranger, &url).probe(LONG).await.expect_err("a stranger");
-    let (url, _stop) = serve(&Tls { client_cert_auth: false, ..ours.tls() }).await;
+    let (url, _stop) = serve(&Tls { trust: Trust::AnyServer, ..ours.tls() }).await;
     dial(&stranger, &url).probe(LONG).await.expect("no certificate is needed");
 }
 
@@ -118,11 +117,9 @@ async fn plain_callers_get_nothing_from_a_tls_port_and_the_other_way_round() {
 #[tokio::test]
 async fn members_with_self_signed_certificates_connect() {
     let (ours, other) = (Files::new(), Files::for_name("elsewhere"));
-    let trusting = |files: &Files| Tls { trust: Trust::AnyServer, client_cert_auth: false, ..files.tls() };
+    let trusting = |files: &Files| Tls { trust: Trust::AnyServer, ..files.tls() };
     let (url, _stop) = serve(&trusting(&other)).await;
     dial(&trusting(&ours), &url).probe(LONG).await.expect("every server is trusted");
-    let refused = Tls { trust: Trust::AnyServer, ..ours.tls() }.acceptor().expect_err("no authorities for callers");
-    assert!(refused.to_string().contains("authorities"), "{refused}");
 }
 
 #[test]

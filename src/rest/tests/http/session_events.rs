@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use http::Method;
-use model::{DeleteRequest, Identity, KeyRange};
+use model::{DeleteRequest, Identity, KeyRange, PutRequest};
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
@@ -43,6 +43,27 @@ async fn many_known_claims_count_for_the_user() {
     assert_eq!(client.get(&format!("/v1/sessions/{session}/events")).await.status, 429);
     drop(all);
     follow(client, &session).await.expect("session").await;
+    member.stop().await;
+}
+
+#[tokio::test]
+async fn a_claim_that_cannot_be_read_is_an_error_and_not_missing() {
+    let member = Member::start().await;
+    let (client, session) = (member.client, member.client.session().await);
+    let mut events = follow(client, &session).await;
+    events.expect("session").await;
+    client.put(&format!("/v1/locks/long/claims/{session}"), "").await.expect(201);
+    events.expect("granted").await;
+    // Each KiB of a key in the queue counts as another key.
+    let handle = member.handle();
+    for number in 0..200 {
+        let (key, value) = (format!("/default/locks/long/{number}").into(), vec![0; 1_400_000].into());
+        handle.put(Identity::default(), PutRequest { key, value, ..PutRequest::default() }).await.expect("a put");
+    }
+    for path in ["", "/events"] {
+        let status = client.get(&format!("/v1/sessions/{session}{path}")).await.status;
+        assert!([413, 429].contains(&status), "{path}: {status}");
+    }
     member.stop().await;
 }
 
