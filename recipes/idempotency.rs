@@ -6,6 +6,7 @@
 //! - If a place was taken together with a new session, only the session is stored. A repeated request then requests the
 //!   place for that session, and gets its present state. This is safe to repeat, like every command whose outcome is
 //!   not stored.
+//! - A record counts only while it is on a lease of the cluster. Only root can write a key there, so other clients cannot forge an outcome.
 //! - A new user does not get the outcomes of a deleted one with the same name.
 //! - Records expire with a lease that they share with others of the same time. The oldest record is deleted when there
 //!   are more than [`RECORDS_MAX`].
@@ -36,7 +37,7 @@ pub struct Idempotent {
     pub record: Bytes,
     /// Hash of the request. Another request under the same record is refused.
     pub fingerprint: [u8; 16],
-    /// The lease of the record; granted if it does not exist.
+    /// The lease of the record, which is one of the cluster; granted if it does not exist.
     pub lease: LeaseId,
     /// TTL of that lease in seconds.
     pub ttl: i64,
@@ -223,14 +224,14 @@ pub fn was_answered<L: Ledger>(ledger: &mut L, encoded: &Bytes) -> Result<bool, 
 fn parse(record: &KeyValue, user_added: u64) -> Option<([u8; 16], StoredOutcome)> {
     let mut value = record.value.clone();
     let from = &mut value;
-    if u8::get(from).ok()? != RECORD_FORM || u64::get(from).ok()? != user_added {
+    if !record.lease.is_of_the_cluster() || u8::get(from).ok()? != RECORD_FORM || u64::get(from).ok()? != user_added {
         return None;
     }
     let found = (Wire::get(from).ok()?, Wire::get(from).ok()?);
     from.is_empty().then_some(found)
 }
 
-/// Whether a stored outcome can be that of `command`. A client that may write to the record can put anything there.
+/// Whether a stored outcome can be that of `command`. Root can put anything there.
 fn fits(command: &Command, stored: &StoredOutcome) -> bool {
     match (stored, command) {
         (StoredOutcome::Session { .. }, Command::OpenSession(_))
@@ -272,8 +273,8 @@ fn opened_beside(command: &Command) -> Option<(&OpenSession, &Bytes)> {
     }
 }
 
-/// Whether an earlier arrival of `command` can have opened the session `lease`. A client that may write the stored outcome
-/// can name any lease there. So an existing lease must belong to the proposer, and have its record in the command's namespace.
+/// Whether an earlier arrival of `command` can have opened the session `lease`. After the end of that session, a client
+/// can take its id. So an existing lease must belong to the proposer, and have its record in the command's namespace.
 fn may_have_opened<L: Ledger>(command: &Command, lease: LeaseId, ledger: &mut L) -> Result<bool, L::Fault> {
     if ledger.lease_ttl(lease).is_none() {
         return Ok(true);

@@ -12,7 +12,7 @@ use crate::testing::MemoryLedger;
 use crate::{Campaign, Claim, ClaimOutcome, Enqueue, Notice, Notify, OpenSession, Place, Session, SessionRecord};
 
 const RECORDS: &str = "/ns/_requests/";
-const KEEP: LeaseId = LeaseId::new(900);
+const KEEP: LeaseId = LeaseId::of_the_cluster(900);
 const SESSION: LeaseId = LeaseId::new(1);
 
 fn once(name: &str, fingerprint: u8, command: Option<Command>) -> Idempotent {
@@ -117,7 +117,7 @@ fn a_repeated_request_changes_nothing_and_gets_the_first_answer() {
     }
 }
 
-/// A client that may write to the records can put the outcome of one request in the place of another.
+/// Root can put the outcome of one request in the place of another.
 #[test]
 fn an_outcome_of_another_command_belongs_to_another_request() {
     let mut ledger = store();
@@ -275,13 +275,14 @@ fn there_are_only_so_many_answers() {
 #[test]
 fn a_foreign_value_is_no_outcome() {
     let mut ledger = store();
+    apply(&mut ledger, once("b", 1, Some(increment(9))));
     for value in [
         &b""[..],
         b"\x01",
         b"\x02aaaaaaaaaaaaaaaa\x08\0\0\0\0\0\0\0\0",
         b"\x01aaaaaaaaaaaaaaaa\x08\0\0\0\0\0\0\0\0more",
     ] {
-        ledger.put_all([(format!("{RECORDS}a").into(), Bytes::from_static(value), LeaseId::NONE)]);
+        ledger.put_all([(format!("{RECORDS}a").into(), Bytes::from_static(value), KEEP)]);
         assert_eq!(apply(&mut ledger, once("a", b'a', None)), IdempotentOutcome::Never, "{value:?}");
     }
     assert!(matches!(apply(&mut ledger, once("a", 1, Some(increment(9)))), IdempotentOutcome::First(_)));

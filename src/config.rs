@@ -29,7 +29,7 @@ use secrets::SecretFlags;
 use traces::TraceFlags;
 use upkeep::UpkeepFlags;
 
-pub(crate) use address::{Listen, Place, Url, flag_of};
+pub(crate) use address::{Listen, Place, Url, flag_of, is_peer_url_secured};
 pub(crate) use cluster::parse_members;
 pub(crate) use environment::{Variables, is_known_variable, of_environment, variables};
 pub(crate) use file::with_file;
@@ -102,7 +102,7 @@ pub(crate) struct ServerFlags {
     /// Client URLs of this member in the member list [default: --listen-client-urls]
     #[arg(long, help_heading = "Addresses", env = "ETCD_ADVERTISE_CLIENT_URLS", value_delimiter = ',', action = ArgAction::Set)]
     advertise_client_urls: Vec<String>,
-    /// URLs to serve other members on [default: http://localhost:2380; a single member also starts if this port is in use]
+    /// URLs to serve other members on. Also unix://PATH and, with TLS, unixs://PATH [default: http://localhost:2380; a single member also starts if this port is in use]
     #[arg(long, help_heading = "Addresses", env = "ETCD_LISTEN_PEER_URLS", value_delimiter = ',', action = ArgAction::Set)]
     listen_peer_urls: Vec<String>,
     /// URLs at which the other members reach this one. Without --initial-cluster, the default is --listen-peer-urls

@@ -381,7 +381,7 @@ fn refusals_name_the_flag_and_the_reason() {
         (&["--peer-cert-file=a"], "--peer-cert-file and --peer-key-file need each other"),
         (&["--peer-cert-file=a", "--peer-key-file=b", "--peer-client-cert-auth", PEERS], "needs --peer-trusted-ca"),
         (&["--peer-client-cert-auth", PEERS], "needs --peer-cert-file"),
-        (&["--listen-peer-urls=unix:///run/q.sock"], "do not use Unix sockets"),
+        (&["--listen-peer-urls=unix://"], "the path is missing"),
         (
             &["--cluster-secret-file=a"],
             "--listen-peer-urls: \"http://localhost:2380\" must begin with https:// when --cluster-secret-file is set",

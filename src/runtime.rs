@@ -2,8 +2,6 @@
 
 use std::io::IsTerminal;
 use std::net::SocketAddr;
-use std::os::unix::fs::FileTypeExt;
-use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
@@ -198,7 +196,7 @@ fn bind(settings: &Settings) -> Result<Vec<(Bound, String)>> {
                 let place = Place::Address(socket.local_addr()?);
                 (Bound::Tcp(socket), place)
             }
-            Place::Path(path) => (Bound::Unix(bind_path(path)?), listen.place.clone()),
+            Place::Path(path) => (Bound::Unix(node::bind_unix(path)?), listen.place.clone()),
         };
         Ok((socket, listen.url(&place)))
     });
@@ -213,15 +211,6 @@ fn bind_address(address: SocketAddr) -> std::io::Result<TcpSocket> {
     socket.set_reuseaddr(true)?;
     socket.bind(address)?;
     Ok(socket)
-}
-
-/// Binds a Unix socket. Replaces the file of a socket whose process has ended. Fails if a process still serves the socket.
-fn bind_path(path: &Path) -> std::io::Result<UnixListener> {
-    let is_socket = path.symlink_metadata().is_ok_and(|found| found.file_type().is_socket());
-    if is_socket && std::os::unix::net::UnixStream::connect(path).is_err() {
-        std::fs::remove_file(path)?;
-    }
-    UnixListener::bind(path)
 }
 
 fn open_audit((place, scope): (AuditPlace, AuditScope)) -> Result<Audit> {

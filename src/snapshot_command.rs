@@ -8,7 +8,7 @@ use clap::{ArgAction, Args, Subcommand, ValueEnum};
 use node::{BackupStatus, ClusterState, InitialCluster, RestoreConfig, RevisionBump};
 use serde_json::json;
 
-use crate::config::{Url, parse_members};
+use crate::config::{is_peer_url_secured, parse_members};
 
 /// Tasks for a snapshot.
 #[derive(Debug, Subcommand)]
@@ -95,7 +95,7 @@ impl RestoreFlags {
             parse_members(&self.initial_cluster)?
         };
         for url in members.values().flatten().chain(&self.initial_advertise_peer_urls) {
-            Url::parse(url).with_context(|| format!("{url:?} is not a peer URL"))?;
+            is_peer_url_secured(url)?;
         }
         Ok(RestoreConfig {
             data_dir: self.data_dir.clone().unwrap_or_else(|| format!("{}.quorate", self.name).into()),

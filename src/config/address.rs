@@ -6,6 +6,7 @@ use std::path::PathBuf;
 
 use anyhow::{Context, Result, ensure};
 use api::ServedApis;
+use node::unix_path;
 
 /// A URL of the form `http://HOST:PORT` or `https://HOST:PORT`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,11 +40,18 @@ impl<'a> Url<'a> {
     }
 }
 
-/// Returns the path in a URL such as `unix:///run/etcd.sock`, and whether the socket has TLS. As in etcd, the path is all that follows `unix://`. If
-/// it does not begin with a slash, it is relative to the working directory.
-pub(crate) fn unix_path(url: &str) -> Option<(&str, bool)> {
-    let secured = url.strip_prefix("unixs://").map(|path| (path, true));
-    secured.or_else(|| url.strip_prefix("unix://").map(|path| (path, false)))
+/// Returns whether a peer URL has TLS.
+///
+/// # Errors
+///
+/// The defect of `url`.
+pub(crate) fn is_peer_url_secured(url: &str) -> Result<bool> {
+    let is_tls = match unix_path(url) {
+        Some(("", _)) => Err(anyhow::anyhow!("the path is missing")),
+        Some((_, is_tls)) => Ok(is_tls),
+        None => Url::parse(url).map(|url| url.is_tls),
+    };
+    is_tls.with_context(|| format!("{url:?} is not a peer URL"))
 }
 
 /// The flag that lists the sockets for these APIs.

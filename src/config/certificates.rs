@@ -6,11 +6,10 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail, ensure};
 use clap::{ArgAction, Args};
-use node::PeerTls;
+use node::{PeerTls, unix_path};
 use tls::{Callers, CertifiedName, Policy, SelfSigned, Server, Trust, self_signed};
 
 use super::Url;
-use super::address::unix_path;
 
 /// Application protocols for clients, the preferred one first.
 const CLIENT_PROTOCOLS: &[&str] = &["h2", "http/1.1"];

@@ -6,8 +6,7 @@ use anyhow::{Context, Result, ensure};
 use clap::Args;
 use node::{InitialCluster, PeerListen};
 
-use super::address::unix_path;
-use super::{ClusterState, ServerFlags, Url};
+use super::{ClusterState, ServerFlags, is_peer_url_secured};
 
 /// Default URL for peers, with etcd's port.
 pub(super) const DEFAULT_PEER_URL: &str = "http://localhost:2380";
@@ -70,13 +69,9 @@ impl ServerFlags {
 ///
 /// The defect of `url`.
 pub(super) fn check_peer_url(url: &str, has_tls: bool) -> Result<()> {
-    ensure!(
-        unix_path(url).is_none(),
-        "{url:?}: a peer URL begins with http:// or https://; members do not use Unix sockets"
-    );
-    let parsed = Url::parse(url).with_context(|| format!("{url:?} is not a peer URL"))?;
+    let is_tls = is_peer_url_secured(url)?;
     let needed = "needs --peer-cert-file and --peer-key-file, or --cluster-secret-file, or --peer-auto-tls";
-    ensure!(has_tls || !parsed.is_tls, "{url:?} {needed}");
+    ensure!(has_tls || !is_tls, "{url:?} {needed}");
     Ok(())
 }
 

@@ -5,11 +5,10 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use api::{AuditPlace, AuditScope, ServedApis, TraceOptions};
 use model::{Limits, go_duration};
-use node::AutoCompaction;
+use node::{AutoCompaction, unix_path};
 
-use super::address::unix_path;
 use super::cluster::{DEFAULT_PEER_URL, check_peer_url};
-use super::{CompactionMode, Listen, LogFormat, ServerFlags, Url, flag_of};
+use super::{CompactionMode, Listen, LogFormat, ServerFlags, Url, flag_of, is_peer_url_secured};
 
 /// Checked settings of a member.
 #[derive(Clone, Debug)]
@@ -141,7 +140,7 @@ impl ServerFlags {
 
     /// Whether at least one URL for peers has TLS.
     pub(super) fn serves_peers_with_tls(&self) -> bool {
-        self.listen_peer_urls.iter().any(|url| url.starts_with("https://"))
+        self.listen_peer_urls.iter().any(|url| is_peer_url_secured(url).unwrap_or_default())
     }
 
     /// Returns all URLs for clients.

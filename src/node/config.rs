@@ -30,7 +30,7 @@ pub struct Config {
     pub peer_urls: Vec<String>,
     /// Addresses on which this member listens for peers.
     pub peer_listen: PeerListen,
-    /// Certificates for peer URLs with `https://`.
+    /// Certificates for peer URLs with `https://` or `unixs://`.
     pub peer_tls: Option<PeerTls>,
     /// URLs at which clients reach this member.
     pub client_urls: Vec<String>,

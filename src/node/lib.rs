@@ -88,6 +88,7 @@ pub use sub_handles::{
     AccessControl, Barriers, Cluster, Elections, Leases, Locks, Maintenance, Namespaces, Queues, Sessions,
 };
 pub use traffic::{ClusterStep, ClusterTraffic, TRAFFIC_STEP, Traffic};
+pub use transport::{bind_unix, unix_path};
 pub use watch::{
     Counters as WatchCounters, Filters, ReaderId, Refusal, Selection, WatchEvents, WatchMessage, WatchRequest,
     WatchStream,

@@ -6,16 +6,17 @@
 
 use std::collections::VecDeque;
 use std::io;
+use std::net::SocketAddr;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use rustix::process::{Resource, getrlimit};
-use tokio::net::{TcpListener, TcpStream};
+use tls::Acceptor;
 use tokio::task::{AbortHandle, JoinError, JoinSet};
 use tokio::time::{sleep, timeout};
 
 use crate::connection_server::ConnectionServer;
-use crate::listener::Socket;
+use crate::socket::{Socket, Stream};
 
 /// Maximum number of open connections of all sockets. Each member opens three.
 const CONNECTIONS_MAX: usize = 1024;
@@ -36,7 +37,7 @@ pub(crate) fn connections_max() -> usize {
 }
 
 /// Serves up to `limit` connections to `socket` until the stop signal. Calls in progress then have [`STOP_DEADLINE`] to end.
-pub(crate) async fn accept_all(socket: Socket, server: ConnectionServer, limit: usize) {
+pub(crate) async fn accept_all(socket: Socket, tls: Option<Acceptor>, server: ConnectionServer, limit: usize) {
     let mut tasks = JoinSet::new();
     // The connections that have not finished their handshake, oldest first.
     let mut opening: VecDeque<(AbortHandle, Weak<()>)> = VecDeque::new();
@@ -45,7 +46,7 @@ pub(crate) async fn accept_all(socket: Socket, server: ConnectionServer, limit: 
             biased;
             () = server.stopping.cancelled() => break,
             Some(ended) = tasks.join_next(), if !tasks.is_empty() => report(ended),
-            stream = accept(&socket.listener) => {
+            accepted = accept(&socket) => {
                 opening.retain(|(_, handshake)| handshake.strong_count() > 0);
                 if tasks.len() >= limit {
                     let Some((oldest, _)) = opening.pop_front() else {
@@ -58,7 +59,7 @@ pub(crate) async fn accept_all(socket: Socket, server: ConnectionServer, limit: 
                 }
                 let handshake = Arc::new(());
                 let watched = Arc::downgrade(&handshake);
-                opening.push_back((tasks.spawn(server.clone().serve(stream, socket.tls.clone(), handshake)), watched));
+                opening.push_back((tasks.spawn(server.clone().serve(accepted, tls.clone(), handshake)), watched));
             }
         }
     }
@@ -78,10 +79,10 @@ pub(crate) async fn accept_all(socket: Socket, server: ConnectionServer, limit: 
 /// # Cancel safety
 ///
 /// No connection is lost when the call is dropped.
-async fn accept(socket: &TcpListener) -> TcpStream {
+async fn accept(socket: &Socket) -> (Stream, Option<SocketAddr>) {
     loop {
         match socket.accept().await {
-            Ok((stream, _)) => return stream,
+            Ok(accepted) => return accepted,
             Err(error) if concerns_one_connection(&error) => {}
             Err(error) => {
                 tracing::warn!(%error, "cannot accept connections of peers; trying again");

@@ -4,6 +4,7 @@
 //! continue, and a GOAWAY refuses new ones.
 
 use std::io;
+use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +16,6 @@ use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 use tls::{Acceptor, HandshakeWarnings};
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
@@ -23,6 +23,7 @@ use tokio_util::sync::CancellationToken;
 use crate::Peer;
 use crate::preface::await_preface;
 use crate::service::Service;
+use crate::socket::Stream;
 use crate::tls::explained;
 
 /// Deadline for the TLS handshake of a caller, and again for its HTTP/2 preface.
@@ -85,25 +86,28 @@ impl ConnectionServer {
     }
 
     /// Serves one connection to its end. Drops `handshake` after TLS and the preface of HTTP/2.
-    pub(crate) async fn serve(self, stream: TcpStream, tls: Option<Acceptor>, handshake: Arc<()>) {
+    pub(crate) async fn serve(
+        self,
+        (stream, address): (Stream, Option<SocketAddr>),
+        tls: Option<Acceptor>,
+        handshake: Arc<()>,
+    ) {
         let served = match tls {
-            Some(tls) => self.serve_secured(stream, tls, handshake).boxed().await,
-            None => self.serve_plain(stream, handshake).boxed().await,
+            Some(tls) => self.serve_secured(stream, address, tls, handshake).boxed().await,
+            None => self.serve_http2(stream, handshake).boxed().await,
         };
         if let Err(error) = served {
             tracing::debug!(error, "a peer's connection ended early");
         }
     }
 
-    async fn serve_plain(self, stream: TcpStream, handshake: Arc<()>) -> Result<(), BoxError> {
-        // Nagle's algorithm holds small answers back until the last one is acknowledged.
-        stream.set_nodelay(true)?;
-        self.serve_http2(stream, handshake).await
-    }
-
-    async fn serve_secured(self, stream: TcpStream, tls: Acceptor, handshake: Arc<()>) -> Result<(), BoxError> {
-        stream.set_nodelay(true)?;
-        let address = stream.peer_addr().ok();
+    async fn serve_secured(
+        self,
+        stream: Stream,
+        address: Option<SocketAddr>,
+        tls: Acceptor,
+        handshake: Arc<()>,
+    ) -> Result<(), BoxError> {
         let accepted = tokio::select! {
             accepted = timeout(OPENING_DEADLINE, tls.accept(stream)) => accepted?,
             () = self.stopping.cancelled() => return Ok(()),

@@ -10,11 +10,11 @@ use hyper::client::conn::http2::{self, SendRequest};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use tls::{Connector, ServerName};
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tonic::body::Body;
 
 use crate::connection::Connection;
+use crate::socket::connect;
 use crate::tls::explained;
 use crate::url::PeerUrl;
 
@@ -85,9 +85,7 @@ impl Endpoint {
     }
 
     async fn open_one(&self, url: &PeerUrl) -> Result<Connection, String> {
-        let stream = within(CONNECT_TIMEOUT, TcpStream::connect((url.host.as_str(), url.port))).await?;
-        // Nagle's algorithm holds small requests back until the last one is acknowledged.
-        stream.set_nodelay(true).map_err(|error| error.to_string())?;
+        let stream = within(CONNECT_TIMEOUT, connect(url)).await?;
         let end = Arc::default();
         let requests = if url.is_tls() {
             let tls = self.tls.as_ref().ok_or("https:// without certificates of our own")?;

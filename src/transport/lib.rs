@@ -14,6 +14,7 @@ mod headers;
 mod rate_limiter;
 mod snapshot_reader;
 mod snapshot_writer;
+mod socket;
 
 mod connection;
 mod endpoint;
@@ -48,7 +49,9 @@ pub use proto::quoratepb::{Header, ProbeResponse};
 pub use setup_error::SetupError;
 pub use snapshot_reader::read_snapshot;
 pub use snapshot_writer::{CHUNK_BYTES_MAX, snapshot_frames};
+pub use socket::bind_unix;
 pub use tls::Tls;
+pub use url::unix_path;
 
 /// Largest message between members in bytes: one entry of up to 64 MiB, and 1 MiB for the other fields.
 pub const MESSAGE_BYTES_MAX: usize = 65 * 1024 * 1024;

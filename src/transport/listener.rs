@@ -1,35 +1,28 @@
 //! The peer port: the sockets that other members connect to.
 
-use std::net::SocketAddr;
 use std::sync::Arc;
 
 use futures::future::{BoxFuture, join_all};
 use tls::Acceptor;
-use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use crate::accept::{accept_all, connections_max};
 use crate::connection_server::ConnectionServer;
+use crate::socket::Socket;
 use crate::url::PeerUrl;
 use crate::{Peer, SetupError, Tls};
-
-/// Bound socket, with the TLS of its URL if it has `https://`.
-#[derive(Debug)]
-pub(crate) struct Socket {
-    pub(crate) listener: TcpListener,
-    pub(crate) tls: Option<Acceptor>,
-}
 
 /// Bound sockets that do not serve yet. Members can already connect, and wait.
 #[derive(Debug)]
 pub struct Listener {
-    sockets: Vec<Socket>,
-    addresses: Vec<SocketAddr>,
+    /// Each socket with the TLS of its URL.
+    sockets: Vec<(Socket, Option<Acceptor>)>,
+    addresses: Vec<String>,
 }
 
 impl Listener {
-    /// Binds the address of each URL, with TLS for `https://`. Port 0 selects a free port.
+    /// Binds the address of each URL, with TLS for `https://` and `unixs://`. Port 0 selects a free port.
     ///
     /// # Errors
     ///
@@ -44,16 +37,16 @@ impl Listener {
                 return Err(SetupError::Url { url: url.clone(), reason });
             }
             let bind_error = |source| SetupError::Bind { url: url.clone(), source };
-            let listening = TcpListener::bind((parsed.host.as_str(), parsed.port)).await.map_err(bind_error)?;
-            listener.addresses.push(listening.local_addr().map_err(bind_error)?);
-            listener.sockets.push(Socket { listener: listening, tls: tls.clone().filter(|_| parsed.is_tls()) });
+            let (socket, address) = Socket::bind(&parsed).await.map_err(bind_error)?;
+            listener.addresses.push(address);
+            listener.sockets.push((socket, tls.clone().filter(|_| parsed.is_tls())));
         }
         Ok(listener)
     }
 
-    /// Bound addresses, one for each URL, in the order of the URLs.
+    /// Bound addresses or paths, one for each URL, in the order of the URLs.
     #[must_use]
-    pub fn addresses(&self) -> &[SocketAddr] {
+    pub fn addresses(&self) -> &[String] {
         &self.addresses
     }
 
@@ -80,7 +73,7 @@ impl Listener {
         let stopping = CancellationToken::new();
         let server = ConnectionServer::new(peer, stopping.clone());
         let limit = connections_max() / self.sockets.len().max(1);
-        let accepting = self.sockets.into_iter().map(|socket| accept_all(socket, server.clone(), limit));
+        let accepting = self.sockets.into_iter().map(|(socket, tls)| accept_all(socket, tls, server.clone(), limit));
         let stopped = async {
             stop.await;
             stopping.cancel();

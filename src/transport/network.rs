@@ -7,7 +7,7 @@ use tls::Connector;
 use crate::remote_peer::RemotePeer;
 use crate::{Dialer, Peer, SetupError, Tls};
 
-/// Dials members over TCP. By default it has no TLS, for peer URLs with `http://`.
+/// Dials members over TCP or Unix sockets. By default it has no TLS, for peer URLs with `http://`.
 #[derive(Clone, Debug, Default)]
 pub struct Network {
     tls: Option<Connector>,

@@ -233,7 +233,7 @@ const BOUNDS: &[(&str, &str, &[&str])] = &[
     ),
     ("data attached to a lease", "src/node/request_size.rs", &["is_too_large(on_lease, "]),
     (
-        "data on all leases that end with the keys of one delete, such as keys with a `ttl` | about 26,000 keys",
+        "data on the leases that one delete ends, if its user is not root | about 26,000 keys",
         "src/state/apply/expiry.rs",
         &["ENDED_KEYS_MAX: usize = if cfg!(test) { 100 } else { 26_000 };", "ENDED_LEASE_KEYS: usize = 4;"],
     ),

@@ -44,6 +44,7 @@ fn what_is_no_setting_is_refused_and_what_has_no_effect_is_said() {
     let urls = format!("http://127.0.0.1:0, {socket},");
     let mut command =
         command(&data, &["--config-file", file.to_str().expect("text"), "--name", "b", "--listen-client-urls", &urls]);
+    command.arg(format!("--listen-peer-urls={socket}-of-peers"));
     // Compose files and charts set variables without a value.
     command.envs(["ETCD_CERT_FILE", "ETCD_MAX_TXN_OPS", "ETCD_CLIENT_CERT_AUTH", "ETCD_CORS"].map(|name| (name, "")));
     let server = Server::start_by(command, &data);

@@ -32,6 +32,11 @@ impl Collector for MemberCollector {
                 "Bytes of the store that have data.",
                 signed(status.size_in_use),
             ),
+            (
+                "etcd_debugging_mvcc_keys_total",
+                "Number of keys, without deleted ones.",
+                self.0.maintenance().key_count(),
+            ),
             ("etcd_debugging_mvcc_current_revision", "Revision of the store.", self.0.revision().get()),
             (
                 "etcd_debugging_mvcc_compact_revision",

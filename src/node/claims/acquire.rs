@@ -216,7 +216,8 @@ mod tests {
         let claim = |lease, seconds| {
             let (session, places) = (Session::Existing(lease), vec![Place::Mutex { prefix: prefix.clone() }]);
             let (enqueue, meta) = (Enqueue::Enqueue { waiting_max: None }, Default::default());
-            let recipe = recipes::Claim { session, places, record: None, enqueue, hold: None, meta, is_dated: false };
+            let recipe =
+                recipes::Claim { session, places, record: None, enqueue, hold: Bytes::new(), meta, is_dated: false };
             let options = WaitOptions { wait: Duration::from_secs(seconds), keep_place: true };
             handle.locks().claim_mutex(Identity::default(), prefix.clone(), recipe, GiveUpExtent::IfUnseen, options)
         };

@@ -65,7 +65,7 @@ pub(crate) fn is_open_to_strangers(config: &Config) -> bool {
 /// Whether only members and local processes can connect to a peer URL. Certificates are checked only with TLS.
 fn is_closed_to_strangers(url: &str, checks_callers: bool) -> bool {
     let is_local = ["://127.", "://localhost:", "://[::1]:"].iter().any(|local| url.contains(local));
-    is_local || checks_callers && url.starts_with("https://")
+    is_local || transport::unix_path(url).is_some() || checks_callers && url.starts_with("https://")
 }
 
 #[cfg(test)]
@@ -79,6 +79,7 @@ mod tests {
             ("https://0.0.0.0:2380", false, false),
             ("http://0.0.0.0:2380", true, false),
             ("http://localhost:2380", false, true),
+            ("unix:///run/peers", false, true),
         ] {
             assert_eq!(is_closed_to_strangers(url, checks_callers), is_closed, "{url}, {checks_callers}");
         }

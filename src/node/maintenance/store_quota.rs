@@ -9,8 +9,9 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use consensus::Leadership;
-use model::{Alarm, AlarmCause, AlarmChange, AlarmKind, Command, Identity, MemberId, Rejection};
+use model::{Alarm, AlarmCause, AlarmChange, AlarmKind, Command, Identity, KeyRange, MemberId, Rejection};
 use state::Reader;
 use tokio::sync::watch as latest;
 use tokio::time::{Instant, MissedTickBehavior, interval};
@@ -33,6 +34,12 @@ const FREE_PERCENT: u64 = 95;
 const WARN_PERCENT: u64 = 80;
 
 impl Maintenance<'_> {
+    /// Number of keys in the local state, without deleted ones.
+    #[must_use]
+    pub fn key_count(self) -> i64 {
+        self.handle.context().reader.size_around(&KeyRange::From(Bytes::new())).keys
+    }
+
     /// Refuses a command that exceeds the quota, and raises the alarm on all members.
     pub(crate) async fn admit_space(self, command: &Command) -> Result<(), Rejection> {
         let cost = command.cost();

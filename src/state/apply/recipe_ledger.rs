@@ -19,7 +19,7 @@ use crate::apply::queues::{LINE_WEIGHT_MAX, Queues};
 use crate::apply::write_batch::WriteBatch;
 use crate::budget::{COST_MAX, LINE_COST, LINE_SEARCH_COST};
 use crate::facts::auth::Auth;
-use crate::facts::lease::refuse_notice;
+use crate::facts::lease::refuse_key_of_members;
 use crate::facts::permission::Caller;
 use crate::{DataSize, ReadError};
 
@@ -185,7 +185,7 @@ impl Ledger for BatchLedger<'_, '_> {
             self.permit_lease(lease)?;
         }
         if !self.caller.rights.is_all() {
-            refuse_notice(&key, lease)?;
+            refuse_key_of_members(&key, lease)?;
             // A recipe writes few keys on one lease, so it can exceed the limits only by those.
             self.batch.leases().read().admit_to(lease, DataSize { keys: 1, kib: 1 }, self.caller.identity)?;
         }

@@ -137,15 +137,20 @@ impl Lease {
     }
 }
 
-/// Refuses a put of the notice to a session, for users other than root. The session trusts its notices, so only a recipe that has
-/// checked the right to the claim writes them.
-pub(crate) fn refuse_notice(key: &[u8], lease: LeaseId) -> Result<(), Rejection> {
-    if lease.is_some() && notified_session(key, lease).is_some() { Err(Rejection::PermissionDenied) } else { Ok(()) }
+/// Refuses a put of a notice to a session or of a stored answer, for users other than root. Clients trust these keys, so only members
+/// write them. The stored answers are the keys on the leases of the cluster.
+pub(crate) fn refuse_key_of_members(key: &[u8], lease: LeaseId) -> Result<(), Rejection> {
+    let is_of_members = lease.is_of_the_cluster() || (lease.is_some() && notified_session(key, lease).is_some());
+    if is_of_members { Err(Rejection::PermissionDenied) } else { Ok(()) }
 }
 
-/// Refuses a put of a notice or of a claim's separate record, for users other than root. The record names keys that a release deletes.
+/// As [`refuse_key_of_members`], and also refuses a put of a claim's separate record. The record names keys that a release deletes.
 pub(crate) fn refuse_forgery(key: &[u8], lease: LeaseId) -> Result<(), Rejection> {
-    if lease.is_some() && lists_keys(key) { Err(Rejection::PermissionDenied) } else { refuse_notice(key, lease) }
+    if lease.is_some() && lists_keys(key) {
+        Err(Rejection::PermissionDenied)
+    } else {
+        refuse_key_of_members(key, lease)
+    }
 }
 
 fn namespace(key: &[u8]) -> Option<&[u8]> {

@@ -469,7 +469,7 @@ fn a_recipe_needs_rights_to_the_keys_that_it_touches() {
 fn increment_once(key: &str) -> Command {
     let increment = Increment { key: bytes(key), by: 1, min: None, max: None };
     let command = Some(Box::new(recipes::Command::Increment(increment)));
-    let (record, lease) = (bytes("z/answer"), LeaseId::new(90));
+    let (record, lease) = (bytes("z/answer"), LeaseId::of_the_cluster(90));
     let once = recipes::Idempotent { record, fingerprint: [1; 16], lease, ttl: 60, command };
     Command::Recipe(recipes::Command::Idempotent(once).encode())
 }
@@ -481,7 +481,7 @@ fn an_answer_is_kept_where_its_user_may_not_write() {
     with_users(&mut rig);
     denied(&mut rig, "writer", increment_once("z"));
     allowed(&mut rig, "writer", increment_once("b"));
-    assert_eq!(rig.keys_of(LeaseId::new(90)), [bytes("z/answer")]);
+    assert_eq!(rig.keys_of(LeaseId::of_the_cluster(90)), [bytes("z/answer")]);
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! A tenant cannot change the leases of other clients through recipes, or take the right to renew them.
 
 use bytes::Bytes;
-use model::{Command, Identity, LeaseId, Op, PutRequest, Rejection, Right, TxnRequest};
+use model::{Command, Identity, LeaseId, Op, PutRequest, Rejection, Revision, Right, TxnRequest};
 use recipes::sync::{Arrive, Take};
 use recipes::{
     Enqueue, GiveUp, GiveUpExtent, Idempotent, IdempotentOutcome, Notice, OpenSession, Proclaim, Session,
@@ -95,6 +95,23 @@ fn a_stored_answer_names_only_a_session_of_its_client_and_its_namespace() {
         once(&mut rig, &client, &record, recipes::Command::Claim(claim));
         assert_eq!(rig.reader().is_attached(LeaseId::new(lease), format!("/a/locks/x/{lease}").as_bytes()), is_used);
     }
+}
+
+#[test]
+fn a_writer_of_the_namespace_forges_no_stored_answer() {
+    let (mut rig, record) = (secured(), "/a/_requests/victim/1");
+    let (victim, forger) = (subject("victim", &READ_WRITE, "/"), subject("forger", &READ_WRITE, "/a/"));
+    let open = |lease| recipes::Command::OpenSession(session("a", lease));
+    once(&mut rig, &victim, record, open(0x55));
+    let answer = rig.reader().get_at(record.as_bytes(), Revision::ZERO).unwrap().unwrap();
+    let value: Bytes = answer.value.iter().map(|byte| if *byte == 0x55 { 7 } else { *byte }).collect();
+    let forge =
+        |ignore_lease| Command::Put(PutRequest { value: value.clone(), ignore_lease, ..put_request(record, "") });
+    assert_eq!(run(&mut rig, &forger, forge(true)), Err(Rejection::PermissionDenied));
+    assert!(matches!(once(&mut rig, &victim, record, open(2)), IdempotentOutcome::Before { .. }));
+    // Without its lease, the key is no answer.
+    run(&mut rig, &forger, forge(false)).unwrap();
+    assert!(matches!(once(&mut rig, &victim, record, open(3)), IdempotentOutcome::First(_)));
 }
 
 #[test]
@@ -303,7 +320,7 @@ fn the_leases_that_end_with_one_delete_share_the_limit_for_their_further_keys() 
 fn other_clients_fill_only_half_of_a_lease() {
     let mut rig = secured();
     let (owner, other) = (subject("owner", &READ_WRITE, "/"), subject("other", &READ_WRITE, "/shared/"));
-    let tenth = "v".repeat(DataSize::USER_KIB_MAX as usize / 10 * 1024);
+    let tenth = "v".repeat(usize::try_from(DataSize::USER_KIB_MAX).unwrap() / 10 * 1024);
     let enlarge = |key: &str| Command::Put(PutRequest { ignore_lease: true, ..put_request(key, &tenth) });
     run(&mut rig, &owner, grant(1)).unwrap();
     let keys: Vec<String> = (0..11).map(|number| format!("/shared/{number}")).collect();

@@ -209,7 +209,8 @@ fn a_forged_answer_gives_no_access_to_the_session_of_another_tenant() {
     let claim = |session| {
         let claim = recipes::Command::Claim(lock(LOCK, new_session(session), Enqueue::TryOnly));
         let (record, command) = (bytes("/pay/_requests/f/1"), Some(Box::new(claim)));
-        let once = recipes::Idempotent { record, fingerprint: [1; 16], lease: LeaseId::new(90), ttl: 60, command };
+        let once =
+            recipes::Idempotent { record, fingerprint: [1; 16], lease: LeaseId::of_the_cluster(90), ttl: 60, command };
         recipe(&recipes::Command::Idempotent(once))
     };
     ok(&mut rig, &forger, claim(0x55));
@@ -217,7 +218,8 @@ fn a_forged_answer_gives_no_access_to_the_session_of_another_tenant() {
     let answer = rig.reader().get_at(b"/pay/_requests/f/1", Revision::ZERO).unwrap().unwrap();
     let forged: Vec<u8> = answer.value.iter().map(|byte| if *byte == 0x55 { 7 } else { *byte }).collect();
     assert_ne!(forged, answer.value);
-    ok(&mut rig, &forger, Command::Put(PutRequest { key: answer.key, value: forged.into(), ..PutRequest::default() }));
+    let forged = PutRequest { key: answer.key, value: forged.into(), ignore_lease: true, ..PutRequest::default() };
+    ok(&mut rig, &Identity::cluster(), Command::Put(forged));
     ok(&mut rig, &forger, claim(0x56));
     assert!(rig.keys_of(LeaseId::new(7)).is_empty());
 }
@@ -601,7 +603,8 @@ fn a_repeated_request_shows_its_session_only_with_the_right_to_it() {
     let mut rig = secured();
     let Session::New(open) = new_session(1) else { panic!("it is new") };
     let (record, command) = (bytes("/pay/_requests/a/1"), Some(Box::new(open.into())));
-    let once = recipes::Idempotent { record, fingerprint: [1; 16], lease: LeaseId::new(90), ttl: 60, command };
+    let once =
+        recipes::Idempotent { record, fingerprint: [1; 16], lease: LeaseId::of_the_cluster(90), ttl: 60, command };
     let once = recipe(&recipes::Command::Idempotent(once));
     ok(&mut rig, &member("a"), once.clone());
     denied(&mut rig, &subject("a", &[Right::Write], "/other/"), once);

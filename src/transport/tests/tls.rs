@@ -115,6 +115,20 @@ async fn plain_callers_get_nothing_from_a_tls_port_and_the_other_way_round() {
 }
 
 #[tokio::test]
+async fn members_connect_through_unix_sockets_also_after_a_restart() {
+    let files = Files::for_name("localhost");
+    for scheme in ["unix", "unixs", "unix"] {
+        let url = format!("{scheme}://{}", files.path("peers").display());
+        let listener = Listener::bind(std::slice::from_ref(&url), Some(&files.tls())).await.expect("a socket");
+        let caller = dial(&files.tls(), &url);
+        tokio::select! {
+            () = listener.serve(always(Arc::new(Fake::default())), std::future::pending()) => unreachable!("it never stops"),
+            answer = caller.probe(LONG) => drop(answer.expect(scheme)),
+        }
+    }
+}
+
+#[tokio::test]
 async fn members_with_self_signed_certificates_connect() {
     let (ours, other) = (Files::new(), Files::for_name("elsewhere"));
     let trusting = |files: &Files| Tls { trust: Trust::AnyServer, ..files.tls() };

@@ -92,6 +92,7 @@ async fn what_happens_is_counted_under_etcds_names() {
     let put = r#"grpc_type="unary",grpc_service="etcdserverpb.KV",grpc_method="Put""#;
     for line in [
         "etcd_mvcc_put_total 1".to_owned(),
+        "etcd_debugging_mvcc_keys_total 1".to_owned(),
         "etcd_mvcc_range_total 1".to_owned(),
         "etcd_mvcc_txn_total 1".to_owned(),
         "etcd_debugging_mvcc_total_put_size_in_bytes 8".to_owned(),
