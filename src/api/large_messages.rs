@@ -24,6 +24,7 @@ use model::{Event, KeyValue};
 use node::{Selection, WatchEvents, beside_other_tasks};
 use parking_lot::Mutex;
 use prost::Message;
+use tokio::task::yield_now;
 use tokio::time::timeout;
 use tokio_util::task::AbortOnDropHandle;
 use tonic::codec::{CompressionEncoding, EncodeBody, EncodeBuf, Encoder};
@@ -48,6 +49,10 @@ const LONG_ENCODING_BYTES: usize = 1024 * 1024;
 const MESSAGE_WORK: Duration = Duration::from_micros(100);
 const KIB_WORK: Duration = Duration::from_micros(40);
 
+/// Estimated work after which a stream lets the other tasks run. The pace alone is not enough: some data take five times the estimate to
+/// compress, and the pace counts that time as a pause.
+const WORK_BEFORE_YIELD: Duration = Duration::from_millis(1);
+
 /// Estimated time to convert and encode one event.
 const EVENT_WORK: Duration = Duration::from_nanos(500);
 
@@ -70,6 +75,8 @@ struct Shared {
     account: Account,
     /// The pace of the user.
     pace: Mutex<Arc<Pace>>,
+    /// Estimated work since the stream last let the other tasks run.
+    unyielded: Mutex<Duration>,
     /// Whether the user is authenticated.
     has_name: AtomicBool,
     compression: Option<CompressionEncoding>,
@@ -98,6 +105,7 @@ impl LargeMessages {
         Self(Arc::new(Shared {
             account: extensions.get::<Account>().cloned().unwrap_or_default(),
             pace: Mutex::new(paces.of("")),
+            unyielded: Mutex::default(),
             has_name: AtomicBool::new(false),
             compression,
             json: extensions.get::<JsonLines>().cloned(),
@@ -156,6 +164,9 @@ impl LargeMessages {
 
     /// Waits until the pace of the user allows this work.
     pub(crate) async fn pace(&self, work: Duration) {
+        if self.0.is_yield_due(work) {
+            yield_now().await;
+        }
         let pace = Arc::clone(&self.0.pace.lock());
         pace.announce_for_stream(work).await;
     }
@@ -196,6 +207,14 @@ impl LargeMessages {
 }
 
 impl Shared {
+    /// Counts work of the stream. Returns whether the other tasks run before this work.
+    fn is_yield_due(&self, work: Duration) -> bool {
+        let mut unyielded = self.unyielded.lock();
+        let is_due = *unyielded >= WORK_BEFORE_YIELD;
+        *unyielded = if is_due { work } else { *unyielded + work };
+        is_due
+    }
+
     /// Waits for the pace of the user, and then for the turn of its pool at this address.
     async fn turns<'a>(&'a self, pace: &'a Pace) -> (LargeTurn<'a>, TurnOfLarge<'a>) {
         let memory = self.account.responses();
@@ -241,7 +260,7 @@ fn costly_work(bytes: usize) -> Duration {
 
 /// A message as gRPC sends it.
 fn frame<M: Message>(message: M, compression: Option<CompressionEncoding>) -> Result<Bytes, Status> {
-    let is_long = message.encoded_len() >= LONG_ENCODING_BYTES;
+    let is_long = compression.is_some() || message.encoded_len() >= LONG_ENCODING_BYTES;
     let encode = || {
         let source = futures::stream::iter([Ok(message)]);
         let body = pin!(EncodeBody::new_client(Protobuf::<M>(PhantomData), source, compression, None));

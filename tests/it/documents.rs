@@ -239,7 +239,7 @@ const BOUNDS: &[(&str, &str, &[&str])] = &[
     ),
     (
         "leases of one user, or of one subject of access tokens | 200,000",
-        "src/state/facts/lease.rs",
+        "src/state/facts/lease/mod.rs",
         &["USER_LEASES_MAX: usize = if cfg!(test) { 200 } else { 200_000 };"],
     ),
     (

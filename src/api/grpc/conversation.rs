@@ -89,6 +89,8 @@ fn stream<C: Conversation>(
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use futures::FutureExt;
     use tonic::Extensions;
     use tonic::codec::CompressionEncoding::Gzip;
@@ -114,6 +116,19 @@ mod tests {
             let large = LargeMessages::new(&Extensions::new(), compression, &Paces::default());
             let answers = stream(Endless, Calls::new(&Arc::default()).stream(Method::Watch), large);
             assert_eq!(answers.take(100).count().now_or_never().is_none(), compression.is_some());
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn other_tasks_run_between_compressed_answers_that_take_longer_than_their_estimate() {
+        let large = LargeMessages::new(&Extensions::new(), Some(Gzip), &Paces::default());
+        let mut answers = stream(Endless, Calls::new(&Arc::default()).stream(Method::Watch), large);
+        answers.next().await;
+        for _ in 0..10 {
+            // The time of the compression.
+            tokio::time::advance(Duration::from_millis(6)).await;
+            assert!(answers.next().now_or_never().is_none());
+            answers.next().await;
         }
     }
 

@@ -240,6 +240,7 @@ impl Machine {
             }
             let leases = self.shared.leases.read();
             leases.permit_records(&written.events, &written.ended, identity, rights, &budget)?;
+            leases.permit_verbatim_claims(&written.events, identity, rights, &budget)?;
             leases.permit_spanning(&written.events, identity, rights)?;
             written.granted.iter().try_for_each(|granted| leases.admit_lease(&granted.owner))?;
         }

@@ -9,7 +9,7 @@ use recipes::{
 };
 
 use super::grants::{secured, subject, writer_of};
-use super::rig::{Rig, bytes, delete, grant, lock, put, put_leased, put_request};
+use super::rig::{Rig, bytes, delete, grant, lock, put, put_leased, put_request, revoke};
 use crate::{DataSize, Outcome};
 
 const READ_WRITE: [Right; 2] = [Right::Read, Right::Write];
@@ -354,4 +354,38 @@ fn a_session_that_outlives_its_broken_claim_gets_the_notice() {
         let lease = LeaseId::new(lease);
         assert_eq!((rig.reader().has_lease(lease), rig.reader().is_attached(lease, &notice.key)), (stays, stays));
     }
+}
+
+#[test]
+fn the_records_of_the_namespace_of_etcds_prefixes_give_no_right_to_a_session() {
+    let mut rig = secured();
+    let [owner, neighbour] = ["owner", "neighbour"].map(|name| writer_of(name, ["/-/", "/a/"]));
+    let (stranger, admin) = (writer_of("stranger", ["/-/", "/b/"]), subject("admin", &READ_WRITE, ""));
+    run(&mut rig, &owner, Command::Recipe(recipes::Command::from(session("-", 1)).encode())).unwrap();
+    let change_ttl = || Command::LeaseTtl { id: LeaseId::new(1), ttl: 2 };
+    for attack in [change_ttl(), put_leased("/b/k", 1), revoke(1), delete("/-/", "/-0")] {
+        assert_eq!(run(&mut rig, &stranger, attack), Err(Rejection::PermissionDenied));
+    }
+    run(&mut rig, &admin, change_ttl()).unwrap();
+    run(&mut rig, &owner, put_leased("/a/k", 1)).unwrap();
+    run(&mut rig, &neighbour, revoke(1)).unwrap();
+}
+
+#[test]
+fn the_record_of_a_claim_on_another_namespace_needs_the_rights_to_the_claim() {
+    let (mut rig, record) = (secured(), "/-/_meta/lock-sets/s/1");
+    let [owner, neighbour] = ["owner", "neighbour"].map(|name| subject(name, &READ_WRITE, "/"));
+    let stranger = subject("stranger", &READ_WRITE, "/-/");
+    assert_eq!(run(&mut rig, &stranger, put(record, "{}")), Err(Rejection::PermissionDenied));
+    let claim = recipes::Claim {
+        record: Some(bytes(record)),
+        ..lock("/a/x/", Session::New(session("-", 1)), Enqueue::TryOnly)
+    };
+    run(&mut rig, &owner, Command::Recipe(recipes::Command::Claim(claim).encode())).unwrap();
+    for attack in [put(record, "{}"), delete("/-/_meta/", "/-/_meta0")] {
+        assert_eq!(run(&mut rig, &stranger, attack), Err(Rejection::PermissionDenied));
+    }
+    let give_up = GiveUp { record: bytes(record), token: None, extent: GiveUpExtent::Whole };
+    run(&mut rig, &neighbour, Command::Recipe(recipes::Command::from(give_up).encode())).unwrap();
+    assert_eq!(rig.reader().leases(), []);
 }

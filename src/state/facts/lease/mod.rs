@@ -4,6 +4,8 @@
 //! The machine writes under a short lock, only for commands that affect a lease, and records each change for the next
 //! flush. Keys are copied, because they outlive their log entries.
 
+mod records;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
 
@@ -11,7 +13,7 @@ use bytes::Bytes;
 use model::{Event, Identity, KeyRange, LeaseId, LogIndex, Rejection, Right, Rights, namespace_of};
 use recipes::names::{VERBATIM_NAMESPACE, notified_session};
 use recipes::sync::candidacy_of_leader;
-use recipes::{InUse, ResourceCounts, SESSION_RECORDS, contender_key, is_managed, is_session_record, lists_keys};
+use recipes::{InUse, ResourceCounts, contender_key, is_managed, is_session_record, lists_keys};
 
 use crate::budget::Budget;
 use crate::format::{self, LeaseRecord};
@@ -96,9 +98,18 @@ impl Lease {
             let is_given = |key: &Bytes| self.has_cause_of(key, id);
             // Any client that can attach a key may have granted a lease without an owner.
             let may_have_granted = || self.owner.is_empty() && OWN_KEYS.iter().any(|right| rights.has_granted(*right));
-            (!self.keys.is_empty() || may_have_granted()) && self.is_within(rights, &[Right::Write], budget, is_given)
+            (self.shows_tenant(rights) || may_have_granted())
+                && self.is_within(rights, &[Right::Write], budget, is_given)
         };
         if is_permitted { budget.check() } else { Err(Rejection::PermissionDenied) }
+    }
+
+    /// Whether the rights to the keys of the lease show that a client belongs to its tenant. All tenants write the records in the namespace `-`.
+    /// So these records count only for a client that may write every key.
+    fn shows_tenant(&self, rights: &Rights) -> bool {
+        // The keys of a namespace are adjacent.
+        let mut ends = self.keys.first().into_iter().chain(self.keys.last());
+        ends.any(|key| !is_verbatim(key) || rights.may(Right::Write, &KeyRange::prefix(Bytes::new())).is_ok())
     }
 
     /// Whether a client has one of the `needed` rights to each key, apart from exempt ones.
@@ -155,6 +166,11 @@ pub(crate) fn refuse_forgery(key: &[u8], lease: LeaseId) -> Result<(), Rejection
 
 fn namespace(key: &[u8]) -> Option<&[u8]> {
     namespace_of(key).map(|(name, _)| name)
+}
+
+/// Whether a key is in the namespace `-`.
+fn is_verbatim(key: &[u8]) -> bool {
+    namespace(key) == Some(VERBATIM_NAMESPACE.as_bytes())
 }
 
 /// All leases.
@@ -315,73 +331,6 @@ impl LeaseTable {
     ) -> Result<(), Rejection> {
         self.permit(id, identity, rights, budget)?;
         if self.is_foreign(id, identity) { Err(Rejection::LeaseNotFound) } else { Ok(()) }
-    }
-
-    /// Checks the events that attach, rewrite or remove the record of a session. Only the owner of a lease can make it a session. A
-    /// session without its record cannot be renewed, and a rewritten record changes when the session ends. So another client needs the right to
-    /// end the lease for both.
-    pub(crate) fn permit_records(
-        &self,
-        events: &[Event],
-        ended: &[LeaseId],
-        identity: &Identity,
-        rights: &Rights,
-        budget: &Budget,
-    ) -> Result<(), Rejection> {
-        let ended: BTreeSet<&LeaseId> = ended.iter().collect();
-        for Event { kv, previous, .. } in events {
-            let before = previous.as_ref().map_or(LeaseId::NONE, |previous| previous.lease);
-            let is_moved = before != kv.lease;
-            let lease_with_record = |id: LeaseId| {
-                let has_record = id.is_some() && is_session_record(&kv.key, id) && !ended.contains(&id);
-                if has_record { self.leases.get(&id) } else { None }
-            };
-            let is_foreign = |lease: &Lease| lease.is_of_another(identity);
-            if is_moved && lease_with_record(kv.lease).is_some_and(is_foreign) {
-                return Err(Rejection::PermissionDenied);
-            }
-            let changed = lease_with_record(before).filter(|lease| is_moved || is_foreign(lease));
-            changed.map_or(Ok(()), |lease| lease.permit(before, identity, rights, budget))?;
-        }
-        Ok(())
-    }
-
-    /// Checks the events that make a session span several namespaces. The writers of the session's namespace cannot close such a
-    /// session. So the client must be one of them. It must also own the session, because the owner may have no right to the new key.
-    pub(crate) fn permit_spanning(
-        &self,
-        events: &[Event],
-        identity: &Identity,
-        rights: &Rights,
-    ) -> Result<(), Rejection> {
-        let mut attached = BTreeMap::<LeaseId, Vec<&Bytes>>::new();
-        for Event { kv, previous, .. } in events {
-            if kv.lease.is_some() && previous.as_ref().is_none_or(|previous| previous.lease != kv.lease) {
-                attached.entry(kv.lease).or_default().push(&kv.key);
-            }
-        }
-        for (id, added) in attached {
-            // The keys of a namespace are adjacent, so the first key and the last key stand for all.
-            let keys = self.leases.get(&id).map(|lease| &lease.keys);
-            let ends = || keys.into_iter().flat_map(|keys| keys.first().into_iter().chain(keys.last()));
-            let is_left = |name: &&[u8]| {
-                *name != VERBATIM_NAMESPACE.as_bytes()
-                    && ends().chain(added.iter().copied()).any(|key| namespace(key) != Some(*name))
-            };
-            let is_home = |name: &&[u8]| {
-                let record = || contender_key(&[b"/", *name, SESSION_RECORDS.as_bytes()].concat(), id);
-                ends().all(|key| namespace(key) == Some(*name)) && self.has_key(id, &record())
-            };
-            let present = ends().next().and_then(|key| namespace(key)).filter(is_left).filter(is_home);
-            let records = added.iter().filter(|key| is_session_record(key, id));
-            for name in records.filter_map(|key| namespace(key)).filter(is_left).chain(present) {
-                if self.info(id).is_some_and(|lease| lease.is_of_another(identity)) {
-                    return Err(Rejection::PermissionDenied);
-                }
-                rights.may(Right::Write, &KeyRange::prefix([b"/", name, b"/"].concat().into()))?;
-            }
-        }
-        Ok(())
     }
 
     /// See [`Reader::is_foreign`](crate::Reader::is_foreign).

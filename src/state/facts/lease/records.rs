@@ -1,0 +1,112 @@
+//! Checks of the events that change the records of sessions and claims. The right to write such a key is not enough, because the record
+//! decides about other keys.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use model::{Event, EventKind, Identity, KeyRange, LeaseId, Rejection, Right, Rights};
+use recipes::names::VERBATIM_NAMESPACE;
+use recipes::{ClaimRecord, SESSION_RECORDS, contender_key, is_session_record, lists_keys};
+
+use super::{Lease, LeaseTable, is_verbatim, namespace};
+use crate::budget::Budget;
+
+/// Number of bytes of a claim's record whose parsing adds 1 to the cost of a command.
+const PARSED_BYTES: usize = 20;
+
+impl LeaseTable {
+    /// Checks the events that attach, rewrite or remove the record of a session. Only the owner of a lease can make it a session. A
+    /// session without its record cannot be renewed, and a rewritten record changes when the session ends. So another client needs the right to
+    /// end the lease for both.
+    pub(crate) fn permit_records(
+        &self,
+        events: &[Event],
+        ended: &[LeaseId],
+        identity: &Identity,
+        rights: &Rights,
+        budget: &Budget,
+    ) -> Result<(), Rejection> {
+        let ended: BTreeSet<&LeaseId> = ended.iter().collect();
+        for Event { kv, previous, .. } in events {
+            let before = previous.as_ref().map_or(LeaseId::NONE, |previous| previous.lease);
+            let is_moved = before != kv.lease;
+            let lease_with_record = |id: LeaseId| {
+                let has_record = id.is_some() && is_session_record(&kv.key, id) && !ended.contains(&id);
+                if has_record { self.leases.get(&id) } else { None }
+            };
+            let is_foreign = |lease: &Lease| lease.is_of_another(identity);
+            if is_moved && lease_with_record(kv.lease).is_some_and(is_foreign) {
+                return Err(Rejection::PermissionDenied);
+            }
+            let changed = lease_with_record(before).filter(|lease| is_moved || is_foreign(lease));
+            changed.map_or(Ok(()), |lease| lease.permit(before, identity, rights, budget))?;
+        }
+        Ok(())
+    }
+
+    /// Checks the events that make a session span several namespaces. The writers of the session's namespace cannot close such a
+    /// session. So the client must be one of them. It must also own the session, because the owner may have no right to the new key.
+    pub(crate) fn permit_spanning(
+        &self,
+        events: &[Event],
+        identity: &Identity,
+        rights: &Rights,
+    ) -> Result<(), Rejection> {
+        let mut attached = BTreeMap::<LeaseId, Vec<&Bytes>>::new();
+        for Event { kv, previous, .. } in events {
+            if kv.lease.is_some() && previous.as_ref().is_none_or(|previous| previous.lease != kv.lease) {
+                attached.entry(kv.lease).or_default().push(&kv.key);
+            }
+        }
+        for (id, added) in attached {
+            // The keys of a namespace are adjacent, so the first key and the last key stand for all.
+            let keys = self.leases.get(&id).map(|lease| &lease.keys);
+            let ends = || keys.into_iter().flat_map(|keys| keys.first().into_iter().chain(keys.last()));
+            let is_left = |name: &&[u8]| {
+                *name != VERBATIM_NAMESPACE.as_bytes()
+                    && ends().chain(added.iter().copied()).any(|key| namespace(key) != Some(*name))
+            };
+            let is_home = |name: &&[u8]| {
+                let record = || contender_key(&[b"/", *name, SESSION_RECORDS.as_bytes()].concat(), id);
+                ends().all(|key| namespace(key) == Some(*name)) && self.has_key(id, &record())
+            };
+            let present = ends().next().and_then(|key| namespace(key)).filter(is_left).filter(is_home);
+            let records = added.iter().filter(|key| is_session_record(key, id));
+            for name in records.filter_map(|key| namespace(key)).filter(is_left).chain(present) {
+                if self.info(id).is_some_and(|lease| lease.is_of_another(identity)) {
+                    return Err(Rejection::PermissionDenied);
+                }
+                rights.may(Right::Write, &KeyRange::prefix([b"/", name, b"/"].concat().into()))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks the events on the records of claims in the namespace `-`. These records belong to locks in all other namespaces. So only the
+    /// session of a claim creates its record, and another client needs the right to write the claim's keys to change it.
+    pub(crate) fn permit_verbatim_claims(
+        &self,
+        events: &[Event],
+        identity: &Identity,
+        rights: &Rights,
+        budget: &Budget,
+    ) -> Result<(), Rejection> {
+        for Event { kind, kv, previous } in
+            events.iter().filter(|event| is_verbatim(&event.kv.key) && lists_keys(&event.kv.key))
+        {
+            let is_placed =
+                *kind == EventKind::Put && previous.as_ref().is_none_or(|previous| previous.lease != kv.lease);
+            if is_placed && !(kv.lease.is_some() && kv.key.ends_with(&contender_key(b"/", kv.lease))) {
+                return Err(Rejection::PermissionDenied);
+            }
+            let is_foreign = |id| self.leases.get(&id).is_some_and(|lease| lease.is_of_another(identity));
+            if let Some(record) = previous.as_ref().filter(|previous| is_foreign(previous.lease)) {
+                budget.spend(record.value.len() / PARSED_BYTES);
+                budget.check()?;
+                let ClaimRecord { keys, shared, .. } = ClaimRecord::read(&record.value);
+                keys.iter().chain(&shared).try_for_each(|key| rights.may_with_key(Right::Write, key.as_bytes()))?;
+            }
+        }
+        Ok(())
+    }
+}
