@@ -38,6 +38,9 @@ use crate::user_pace::{LargeTurn, Pace, Paces, WAKE_WORK};
 /// Size in bytes from which a message of a stream is large.
 const LARGE_BYTES: usize = 32 * 1024;
 
+/// The same for a stream with compression. Some data take 0.2 ms for each KiB.
+const LARGE_COMPRESSED_BYTES: usize = 2 * 1024;
+
 /// Number of events from which a message is large, whatever its size. Events take much longer in JSON.
 const MANY_EVENTS: usize = 500;
 const MANY_EVENTS_IN_JSON: usize = 50;
@@ -49,8 +52,8 @@ const LONG_ENCODING_BYTES: usize = 1024 * 1024;
 const MESSAGE_WORK: Duration = Duration::from_micros(100);
 const KIB_WORK: Duration = Duration::from_micros(40);
 
-/// Estimated work after which a stream lets the other tasks run. The pace alone is not enough: some data take five times the estimate to
-/// compress, and the pace counts that time as a pause.
+/// Estimated work after which a stream lets the other tasks run. The pace alone is not enough: some data take longer than the estimate,
+/// and the pace counts that time as a pause.
 const WORK_BEFORE_YIELD: Duration = Duration::from_millis(1);
 
 /// Estimated time to convert and encode one event.
@@ -123,8 +126,12 @@ impl LargeMessages {
     }
 
     /// Whether a message has to take this way.
-    pub(crate) fn is_large(message: &impl Message) -> bool {
-        message.encoded_len() >= LARGE_BYTES
+    pub(crate) fn is_large(&self, message: &impl Message) -> bool {
+        message.encoded_len() >= self.large_bytes()
+    }
+
+    fn large_bytes(&self) -> usize {
+        if self.0.compression.is_some() { LARGE_COMPRESSED_BYTES } else { LARGE_BYTES }
     }
 
     /// Whether a message with these events has to take this way.
@@ -132,7 +139,7 @@ impl LargeMessages {
         let many = if self.are_json() { MANY_EVENTS_IN_JSON } else { MANY_EVENTS };
         // The response for an authenticated user must not turn out large when it is built. It would wait, and no limit would count it.
         let fields = if self.0.has_name.load(Ordering::Relaxed) { FIELDS_BYTES } else { 0 };
-        count_of(events) >= many || bytes_of(events, fields) >= LARGE_BYTES
+        count_of(events) >= many || bytes_of(events, fields) >= self.large_bytes()
     }
 
     /// The work for a small message with these events, if it has to [wait for its pace](Self::pace). `is_first`: it begins a burst.

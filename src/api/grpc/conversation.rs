@@ -61,12 +61,10 @@ fn stream<C: Conversation>(
             };
             match next {
                 // On the heap, because each stream has this future.
-                Ok(Some(answer)) if LargeMessages::is_large(&answer) => {
-                    match Box::pin(large.send(|| [answer].into())).await {
-                        Ok(_) => call.sent(),
-                        Err(status) => break status,
-                    }
-                }
+                Ok(Some(answer)) if large.is_large(&answer) => match Box::pin(large.send(|| [answer].into())).await {
+                    Ok(_) => call.sent(),
+                    Err(status) => break status,
+                },
                 Ok(Some(answer)) => {
                     if C::is_paced(&answer) && large.is_small_paced(has_waited) {
                         Box::pin(large.pace_small(answer.encoded_len())).await;
@@ -106,7 +104,7 @@ mod tests {
         type Answer = Vec<u8>;
 
         async fn next(&mut self, _: &StreamCall) -> Result<Option<Vec<u8>>, Status> {
-            Ok(Some(vec![7; 31_000]))
+            Ok(Some(vec![7; 2000]))
         }
     }
 
@@ -115,7 +113,7 @@ mod tests {
         for compression in [None, Some(Gzip)] {
             let large = LargeMessages::new(&Extensions::new(), compression, &Paces::default());
             let answers = stream(Endless, Calls::new(&Arc::default()).stream(Method::Watch), large);
-            assert_eq!(answers.take(100).count().now_or_never().is_none(), compression.is_some());
+            assert_eq!(answers.take(1000).count().now_or_never().is_none(), compression.is_some());
         }
     }
 
@@ -123,12 +121,20 @@ mod tests {
     async fn other_tasks_run_between_compressed_answers_that_take_longer_than_their_estimate() {
         let large = LargeMessages::new(&Extensions::new(), Some(Gzip), &Paces::default());
         let mut answers = stream(Endless, Calls::new(&Arc::default()).stream(Method::Watch), large);
-        answers.next().await;
-        for _ in 0..10 {
+        let mut in_a_row = 0;
+        while answers.next().now_or_never().is_some() {
             // The time of the compression.
-            tokio::time::advance(Duration::from_millis(6)).await;
-            assert!(answers.next().now_or_never().is_none());
-            answers.next().await;
+            tokio::time::advance(Duration::from_millis(1)).await;
+            in_a_row += 1;
+            assert!(in_a_row < 10);
+        }
+    }
+
+    #[test]
+    fn an_answer_of_a_few_kib_is_large_if_it_is_compressed() {
+        for compression in [None, Some(Gzip)] {
+            let large = LargeMessages::new(&Extensions::new(), compression, &Paces::default());
+            assert_eq!(large.is_large(&vec![7_u8; 4000]), compression.is_some());
         }
     }
 

@@ -389,3 +389,15 @@ fn the_record_of_a_claim_on_another_namespace_needs_the_rights_to_the_claim() {
     run(&mut rig, &neighbour, Command::Recipe(recipes::Command::from(give_up).encode())).unwrap();
     assert_eq!(rig.reader().leases(), []);
 }
+
+#[test]
+fn a_writer_of_the_namespace_of_etcds_prefixes_removes_no_stored_answer() {
+    let (mut rig, record) = (secured(), "/-/_requests/victim/1");
+    let (victim, stranger) = (subject("victim", &READ_WRITE, "/"), subject("stranger", &READ_WRITE, "/-/"));
+    once(&mut rig, &victim, record, recipes::Command::OpenSession(session("-", 1)));
+    let delete_all = || delete("/-/_requests/", "/-/_requests0");
+    for attack in [put(record, ""), delete_all()] {
+        assert_eq!(run(&mut rig, &stranger, attack), Err(Rejection::PermissionDenied));
+    }
+    run(&mut rig, &subject("admin", &READ_WRITE, ""), delete_all()).unwrap();
+}

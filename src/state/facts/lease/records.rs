@@ -1,14 +1,14 @@
-//! Checks of the events that change the records of sessions and claims. The right to write such a key is not enough, because the record
+//! Checks of the events that change the records of sessions, claims and answers. The right to write such a key is not enough, because the record
 //! decides about other keys.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use model::{Event, EventKind, Identity, KeyRange, LeaseId, Rejection, Right, Rights};
+use model::{Event, EventKind, Identity, KeyRange, KeyValue, LeaseId, Rejection, Right, Rights};
 use recipes::names::VERBATIM_NAMESPACE;
 use recipes::{ClaimRecord, SESSION_RECORDS, contender_key, is_session_record, lists_keys};
 
-use super::{Lease, LeaseTable, is_verbatim, namespace};
+use super::{Lease, LeaseTable, is_verbatim, may_write_all, namespace};
 use crate::budget::Budget;
 
 /// Number of bytes of a claim's record whose parsing adds 1 to the cost of a command.
@@ -107,6 +107,21 @@ impl LeaseTable {
                 keys.iter().chain(&shared).try_for_each(|key| rights.may_with_key(Right::Write, key.as_bytes()))?;
             }
         }
+        Ok(())
+    }
+}
+
+/// Refuses events that remove the stored answers of other clients in the namespace `-`, because these answers belong to all tenants. A command that
+/// stores an answer may remove an older one from the same folder.
+pub(crate) fn permit_verbatim_answers(events: &[Event], rights: &Rights) -> Result<(), Rejection> {
+    let folder = |key: &Bytes| key.iter().rposition(|byte| *byte == b'/').map(|slash| key.slice(..slash));
+    let own = events.iter().find(|event| event.kv.lease.is_of_the_cluster()).map(|event| folder(&event.kv.key));
+    let is_foreign = |answer: &KeyValue| {
+        answer.lease.is_of_the_cluster() && is_verbatim(&answer.key) && own != Some(folder(&answer.key))
+    };
+    if events.iter().filter_map(|event| event.previous.as_ref()).any(is_foreign) {
+        may_write_all(rights)
+    } else {
         Ok(())
     }
 }
