@@ -146,6 +146,13 @@ pub fn escape(name: &str) -> String {
     name.replace('%', "%25").replace('/', "%2F")
 }
 
+/// The prefix of etcd keys to which a key below `/-/_meta/` belongs; `None` for other keys.
+#[must_use]
+pub fn prefix_of_verbatim_meta(key: &[u8]) -> Option<Bytes> {
+    let name = key.strip_prefix(b"/-/_meta/")?.split(|byte| *byte == b'/').nth(1)?;
+    Some((String::from_utf8_lossy(name).replace("%2F", "/").replace("%25", "%") + "/").into())
+}
+
 /// Id of a session: a lease id that all clients spell alike.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SessionId(LeaseId);

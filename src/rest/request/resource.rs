@@ -61,7 +61,8 @@ impl Resource {
         if namespace.is_verbatim() && !kind.may_be_verbatim() {
             return Err(Problem::invalid(format!("there are no {} in namespace \"-\"", kind.folder())));
         }
-        if namespace.is_verbatim() && lists_keys(format!("{name}/").as_bytes()) {
+        let is_reserved = |prefix: &[u8]| lists_keys(prefix) || prefix.starts_with(&namespace.keys());
+        if namespace.is_verbatim() && is_reserved(format!("{name}/").as_bytes()) {
             return Err(Problem::invalid("Quorate stores its own lock data below this prefix: choose another name"));
         }
         if name.starts_with('/') && !namespace.is_verbatim() {
@@ -202,7 +203,7 @@ mod tests {
 
     #[test]
     fn no_lock_has_its_keys_among_the_records_of_claims() {
-        for name in ["/a/_meta/rw-locks/x", "/a/_meta/lock-sets"] {
+        for name in ["/a/_meta/rw-locks/x", "/a/_meta/lock-sets", "/-", "/-/_meta/elections/x"] {
             assert!(Resource::new(Namespace::parse("-").unwrap(), ResourceKind::Locks, name).is_err(), "{name}");
         }
     }

@@ -22,7 +22,6 @@ use crate::apply::{expiry, txn};
 use crate::budget::{Budget, COMMAND_COST_MAX};
 use crate::copies::detach_from_entry;
 use crate::facts::alarm::{self, Alarms};
-use crate::facts::lease::records::permit_verbatim_answers;
 use crate::facts::lease::refuse_forgery;
 use crate::facts::permission::{Caller, permit};
 use crate::facts::{cluster_note, downgrade};
@@ -241,8 +240,7 @@ impl Machine {
             }
             let leases = self.shared.leases.read();
             leases.permit_records(&written.events, &written.ended, identity, rights, &budget)?;
-            leases.permit_verbatim_claims(&written.events, identity, rights, &budget)?;
-            permit_verbatim_answers(&written.events, rights)?;
+            leases.permit_verbatim(&written.events, &written.ended, identity, rights, &budget)?;
             leases.permit_spanning(&written.events, identity, rights)?;
             written.granted.iter().try_for_each(|granted| leases.admit_lease(&granted.owner))?;
         }

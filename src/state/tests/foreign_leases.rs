@@ -373,10 +373,9 @@ fn the_records_of_the_namespace_of_etcds_prefixes_give_no_right_to_a_session() {
 
 #[test]
 fn the_record_of_a_claim_on_another_namespace_needs_the_rights_to_the_claim() {
-    let (mut rig, record) = (secured(), "/-/_meta/lock-sets/s/1");
+    let (mut rig, record) = (secured(), "/-/_meta/lock-sets/%2Fshared%2Fs/1");
     let [owner, neighbour] = ["owner", "neighbour"].map(|name| subject(name, &READ_WRITE, "/"));
-    let stranger = subject("stranger", &READ_WRITE, "/-/");
-    assert_eq!(run(&mut rig, &stranger, put(record, "{}")), Err(Rejection::PermissionDenied));
+    let stranger = writer_of("stranger", ["/-/", "/shared/"]);
     let claim = recipes::Claim {
         record: Some(bytes(record)),
         ..lock("/a/x/", Session::New(session("-", 1)), Enqueue::TryOnly)
@@ -396,8 +395,25 @@ fn a_writer_of_the_namespace_of_etcds_prefixes_removes_no_stored_answer() {
     let (victim, stranger) = (subject("victim", &READ_WRITE, "/"), subject("stranger", &READ_WRITE, "/-/"));
     once(&mut rig, &victim, record, recipes::Command::OpenSession(session("-", 1)));
     let delete_all = || delete("/-/_requests/", "/-/_requests0");
-    for attack in [put(record, ""), delete_all()] {
+    for attack in [put(record, ""), put("/-/_requests/victim/junk", ""), delete_all()] {
         assert_eq!(run(&mut rig, &stranger, attack), Err(Rejection::PermissionDenied));
     }
     run(&mut rig, &subject("admin", &READ_WRITE, ""), delete_all()).unwrap();
+}
+
+#[test]
+fn metadata_and_notices_in_the_namespace_of_etcds_prefixes_need_the_rights_to_their_subject() {
+    let mut rig = secured();
+    let (owner, stranger) = (writer_of("owner", ["/-/", "/a%/"]), writer_of("stranger", ["/-/", "/b/"]));
+    run(&mut rig, &owner, Command::Recipe(recipes::Command::from(session("-", 1)).encode())).unwrap();
+    run(&mut rig, &Identity::cluster(), put_leased("/-/_notices/1", 1)).unwrap();
+    for write in [
+        put("/-/_meta/semaphores/%2Fa%25%2Fx", "1"),
+        put("/-/_meta/elections/%2Fa%25%2Fx/1", "text/html"),
+        delete("/-/_meta/", "/-/_meta0"),
+        delete("/-/_notices/", "/-/_notices0"),
+    ] {
+        assert_eq!(run(&mut rig, &stranger, write.clone()), Err(Rejection::PermissionDenied));
+        run(&mut rig, &owner, write).unwrap();
+    }
 }

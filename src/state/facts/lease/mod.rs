@@ -4,7 +4,7 @@
 //! The machine writes under a short lock, only for commands that affect a lease, and records each change for the next
 //! flush. Keys are copied, because they outlive their log entries.
 
-pub(crate) mod records;
+mod records;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
@@ -109,7 +109,7 @@ impl Lease {
     fn shows_tenant(&self, rights: &Rights) -> bool {
         // The keys of a namespace are adjacent.
         let mut ends = self.keys.first().into_iter().chain(self.keys.last());
-        ends.any(|key| !is_verbatim(key) || may_write_all(rights).is_ok())
+        ends.any(|key| !is_verbatim(key) || may_write_all(rights))
     }
 
     /// Whether a client has one of the `needed` rights to each key, apart from exempt ones.
@@ -168,8 +168,8 @@ fn namespace(key: &[u8]) -> Option<&[u8]> {
     namespace_of(key).map(|(name, _)| name)
 }
 
-fn may_write_all(rights: &Rights) -> Result<(), Rejection> {
-    rights.may(Right::Write, &KeyRange::prefix(Bytes::new()))
+fn may_write_all(rights: &Rights) -> bool {
+    rights.may(Right::Write, &KeyRange::prefix(Bytes::new())).is_ok()
 }
 
 /// Whether a key is in the namespace `-`.

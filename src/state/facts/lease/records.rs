@@ -4,8 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use model::{Event, EventKind, Identity, KeyRange, KeyValue, LeaseId, Rejection, Right, Rights};
-use recipes::names::VERBATIM_NAMESPACE;
+use model::{Event, Identity, KeyRange, KeyValue, LeaseId, Rejection, Right, Rights};
+use recipes::names::{Namespace, VERBATIM_NAMESPACE, notified_session, prefix_of_verbatim_meta};
 use recipes::{ClaimRecord, SESSION_RECORDS, contender_key, is_session_record, lists_keys};
 
 use super::{Lease, LeaseTable, is_verbatim, may_write_all, namespace};
@@ -82,46 +82,65 @@ impl LeaseTable {
         Ok(())
     }
 
-    /// Checks the events on the records of claims in the namespace `-`. These records belong to locks in all other namespaces. So only the
-    /// session of a claim creates its record, and another client needs the right to write the claim's keys to change it.
-    pub(crate) fn permit_verbatim_claims(
+    /// Checks the events below `/-/`. All tenants share this namespace, and its keys belong to sessions and resources in other namespaces. So a
+    /// client also needs the rights to these, unless it may write all keys.
+    ///
+    /// | key | further right |
+    /// |---|---|
+    /// | metadata of a resource | to write the prefix of the resource |
+    /// | record of another client's claim | also to write the keys of the claim |
+    /// | removed notice | to end its session |
+    /// | stored answer | none is enough: members write it, and remove an older one from the same folder |
+    pub(crate) fn permit_verbatim(
         &self,
         events: &[Event],
+        ended: &[LeaseId],
         identity: &Identity,
         rights: &Rights,
         budget: &Budget,
     ) -> Result<(), Rejection> {
-        for Event { kind, kv, previous } in
-            events.iter().filter(|event| is_verbatim(&event.kv.key) && lists_keys(&event.kv.key))
-        {
-            let is_placed =
-                *kind == EventKind::Put && previous.as_ref().is_none_or(|previous| previous.lease != kv.lease);
-            if is_placed && !(kv.lease.is_some() && kv.key.ends_with(&contender_key(b"/", kv.lease))) {
-                return Err(Rejection::PermissionDenied);
+        let mut verbatim = events.iter().filter(|event| is_verbatim(&event.kv.key)).peekable();
+        if verbatim.peek().is_none() || may_write_all(rights) {
+            return Ok(());
+        }
+        let (ended, answers) = (BTreeSet::from_iter(ended), Namespace::verbatim().answers());
+        let folder = |key: &Bytes| key.iter().rposition(|byte| *byte == b'/').map(|slash| key.slice(..slash));
+        let own_answers =
+            events.iter().find(|event| event.kv.lease.is_of_the_cluster()).map(|event| folder(&event.kv.key));
+        for Event { kv, previous, .. } in verbatim {
+            let before = previous.as_ref().map_or(LeaseId::NONE, |previous| previous.lease);
+            if ended.contains(&before) {
+                continue;
             }
-            let is_foreign = |id| self.leases.get(&id).is_some_and(|lease| lease.is_of_another(identity));
-            if let Some(record) = previous.as_ref().filter(|previous| is_foreign(previous.lease)) {
-                budget.spend(record.value.len() / PARSED_BYTES);
-                budget.check()?;
-                let ClaimRecord { keys, shared, .. } = ClaimRecord::read(&record.value);
-                keys.iter().chain(&shared).try_for_each(|key| rights.may_with_key(Right::Write, key.as_bytes()))?;
+            if let Some(prefix) = prefix_of_verbatim_meta(&kv.key) {
+                budget.spend_on_examining(&kv.key);
+                rights.may(Right::Write, &KeyRange::prefix(prefix))?;
+                previous.iter().try_for_each(|record| self.permit_listed_keys(record, identity, rights, budget))?;
+            } else if kv.key.starts_with(&answers) && own_answers != Some(folder(&kv.key)) {
+                return Err(Rejection::PermissionDenied);
+            } else if before != kv.lease && notified_session(&kv.key, before).is_some() {
+                self.permit(before, identity, rights, budget)?;
             }
         }
         Ok(())
     }
-}
 
-/// Refuses events that remove the stored answers of other clients in the namespace `-`, because these answers belong to all tenants. A command that
-/// stores an answer may remove an older one from the same folder.
-pub(crate) fn permit_verbatim_answers(events: &[Event], rights: &Rights) -> Result<(), Rejection> {
-    let folder = |key: &Bytes| key.iter().rposition(|byte| *byte == b'/').map(|slash| key.slice(..slash));
-    let own = events.iter().find(|event| event.kv.lease.is_of_the_cluster()).map(|event| folder(&event.kv.key));
-    let is_foreign = |answer: &KeyValue| {
-        answer.lease.is_of_the_cluster() && is_verbatim(&answer.key) && own != Some(folder(&answer.key))
-    };
-    if events.iter().filter_map(|event| event.previous.as_ref()).any(is_foreign) {
-        may_write_all(rights)
-    } else {
-        Ok(())
+    /// Checks the right to write the keys that the record of another client's claim lists. The name of a lock set does not show them.
+    fn permit_listed_keys(
+        &self,
+        record: &KeyValue,
+        identity: &Identity,
+        rights: &Rights,
+        budget: &Budget,
+    ) -> Result<(), Rejection> {
+        if !lists_keys(&record.key)
+            || !self.leases.get(&record.lease).is_some_and(|lease| lease.is_of_another(identity))
+        {
+            return Ok(());
+        }
+        budget.spend(record.value.len() / PARSED_BYTES);
+        budget.check()?;
+        let ClaimRecord { keys, shared, .. } = ClaimRecord::read(&record.value);
+        keys.iter().chain(&shared).try_for_each(|key| rights.may_with_key(Right::Write, key.as_bytes()))
     }
 }
