@@ -1,7 +1,7 @@
 //! The Lease service: grants, revokes, renews and shows leases.
 
 use futures::stream::BoxStream;
-use model::LeaseId;
+use model::{Identity, LeaseId, Rejection, Right, Rights};
 use proto::etcdserverpb as pb;
 use tonic::metadata::MetadataMap;
 use tonic::{Extensions, Request, Status, Streaming};
@@ -37,6 +37,18 @@ struct KeepAlives {
     end: StreamEnd,
 }
 
+impl KeepAlives {
+    /// Whether the caller owns a refused lease, and still has rights for other leases. Another client can cause such a refusal, by attaching a
+    /// key. An error would end the stream, and so stop the keepalives of all the caller's leases.
+    fn may_have_other_leases(&self, caller: &Identity, refused: LeaseId) -> bool {
+        let handle = self.context.handle();
+        let may_write =
+            |rights: &Rights| [Right::Write, Right::TakePart].into_iter().any(|right| rights.has_granted(right));
+        handle.leases().info(refused).is_some_and(|lease| caller.owns(&lease.owner))
+            && handle.auth().current().present_rights(caller).is_ok_and(may_write)
+    }
+}
+
 impl Conversation for KeepAlives {
     type Answer = pb::LeaseKeepAliveResponse;
 
@@ -58,7 +70,12 @@ impl Conversation for KeepAlives {
         let lease = LeaseId::new(id);
         // A stream can outlive tokens and permissions, so they are checked for each renewal.
         let caller = self.context.caller(Method::LeaseKeepAlive, &self.metadata, &self.extensions).await?;
-        let ttl = self.context.handle().leases().keep_alive_for(&caller, lease).await.map_err(status)?;
+        let ttl = match self.context.handle().leases().keep_alive_for(&caller, lease).await {
+            Err(node::Error::Rejected(Rejection::PermissionDenied)) if self.may_have_other_leases(&caller, lease) => {
+                None
+            }
+            renewed => renewed.map_err(status)?,
+        };
         Ok(Some(pb::LeaseKeepAliveResponse { header, id, ttl: ttl.unwrap_or(0) }))
     }
 }

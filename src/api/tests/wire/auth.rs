@@ -685,7 +685,13 @@ async fn a_user_does_not_renew_their_own_lease_with_a_foreign_key() {
     assert_eq!(keep_alive(lease, member.channel().await, Some(writer.clone())).await, OK);
     let notice = format!("/y/_notices/{lease:x}").into();
     kv.put(with(Some(&root), pb::PutRequest { key: notice, lease, ..Default::default() })).await.expect("a put");
-    assert_eq!(keep_alive(lease, member.channel().await, Some(writer)).await, NO);
+    // The refusal does not end the keepalives of other leases.
+    let renewals = tokio_stream::iter([lease, 9].map(|id| pb::LeaseKeepAliveRequest { id }));
+    let mut answers =
+        member.lease().await.lease_keep_alive(with(Some(&writer), renewals)).await.expect("a stream").into_inner();
+    for ttl in [0, 600] {
+        assert_eq!(answers.message().await.expect("an open stream").expect("an answer").ttl, ttl);
+    }
     member.stop().await;
 }
 
