@@ -15,8 +15,8 @@ use tonic::body::Body;
 
 use crate::connection::Connection;
 use crate::socket::connect;
+use crate::socket::url::PeerUrl;
 use crate::tls::explained;
-use crate::url::PeerUrl;
 
 /// Deadline for the TCP connection to one URL. It is below the second after which TCP repeats a lost SYN, because a new
 /// attempt reaches a returning member sooner.

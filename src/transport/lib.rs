@@ -27,7 +27,6 @@ mod status;
 mod status_details;
 mod take_until_error;
 mod tls;
-mod url;
 mod watchdog;
 
 mod accept;
@@ -50,8 +49,8 @@ pub use setup_error::SetupError;
 pub use snapshot_reader::read_snapshot;
 pub use snapshot_writer::{CHUNK_BYTES_MAX, snapshot_frames};
 pub use socket::bind_unix;
+pub use socket::url::unix_path;
 pub use tls::Tls;
-pub use url::unix_path;
 
 /// Largest message between members in bytes: one entry of up to 64 MiB, and 1 MiB for the other fields.
 pub const MESSAGE_BYTES_MAX: usize = 65 * 1024 * 1024;

@@ -10,7 +10,7 @@ use tokio_util::sync::CancellationToken;
 use crate::accept::{accept_all, connections_max};
 use crate::connection_server::ConnectionServer;
 use crate::socket::Socket;
-use crate::url::PeerUrl;
+use crate::socket::url::PeerUrl;
 use crate::{Peer, SetupError, Tls};
 
 /// Bound sockets that do not serve yet. Members can already connect, and wait.

@@ -93,7 +93,7 @@ async fn a_repeated_request_has_one_effect_and_one_answer() {
     member.stop().await;
 }
 
-/// Clients that may write in the namespace can overwrite the stored answers.
+/// Root can rewrite the stored answers, and so can every client without authentication.
 #[tokio::test]
 async fn a_kept_answer_that_does_not_fit_the_request_is_refused() {
     let member = Member::start().await;
@@ -127,8 +127,10 @@ async fn a_kept_answer_that_does_not_fit_the_request_is_refused() {
     let head = 1 + 16;
     for ((path, document), (record, own)) in requests.into_iter().zip(&kept) {
         for (_, other) in kept.iter().filter(|(other, _)| other != record) {
-            let forged = [&own[..head], &other[head..]].concat();
-            client.call(Method::PUT, record, &[], forged).await.expect(200);
+            let key = record.trim_start_matches("/v1/kv/").to_owned().into();
+            let value = [&own[..head], &other[head..]].concat().into();
+            let forged = model::PutRequest { key, value, ignore_lease: true, ..Default::default() };
+            member.handle().put(Identity::default(), forged).await.expect("a put");
             post(client, path, path, document).await.problem(422, "idempotency-key-reused");
         }
     }

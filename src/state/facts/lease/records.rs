@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use model::{Event, Identity, KeyRange, KeyValue, LeaseId, Rejection, Right, Rights};
+use model::{Event, EventKind, Identity, KeyRange, KeyValue, LeaseId, Rejection, Right, Rights};
 use recipes::names::{Namespace, VERBATIM_NAMESPACE, notified_session, prefix_of_verbatim_meta};
 use recipes::{ClaimRecord, SESSION_RECORDS, contender_key, is_session_record, lists_keys};
 
@@ -89,6 +89,7 @@ impl LeaseTable {
     /// |---|---|
     /// | metadata of a resource | to write the prefix of the resource |
     /// | record of another client's claim | also to write the keys of the claim |
+    /// | record of a session | none is enough to put it on another lease, or on no lease |
     /// | removed notice | to end its session |
     /// | stored answer | none is enough: members write it, and remove an older one from the same folder |
     pub(crate) fn permit_verbatim(
@@ -103,12 +104,17 @@ impl LeaseTable {
         if verbatim.peek().is_none() || may_write_all(rights) {
             return Ok(());
         }
-        let (ended, answers) = (BTreeSet::from_iter(ended), Namespace::verbatim().answers());
+        let (ended, home) = (BTreeSet::from_iter(ended), Namespace::verbatim());
+        let (answers, sessions) = (home.answers(), home.session_records());
         let folder = |key: &Bytes| key.iter().rposition(|byte| *byte == b'/').map(|slash| key.slice(..slash));
         let own_answers =
             events.iter().find(|event| event.kv.lease.is_of_the_cluster()).map(|event| folder(&event.kv.key));
-        for Event { kv, previous, .. } in verbatim {
+        for Event { kind, kv, previous } in verbatim {
             let before = previous.as_ref().map_or(LeaseId::NONE, |previous| previous.lease);
+            let is_own_record = || kv.lease.is_some() && is_session_record(&kv.key, kv.lease);
+            if *kind == EventKind::Put && kv.key.starts_with(&sessions) && !is_own_record() {
+                return Err(Rejection::PermissionDenied);
+            }
             if ended.contains(&before) {
                 continue;
             }

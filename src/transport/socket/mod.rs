@@ -1,5 +1,7 @@
 //! Sockets between members: TCP or Unix domain sockets.
 
+pub(crate) mod url;
+
 use std::io;
 use std::net::SocketAddr;
 use std::os::unix::fs::FileTypeExt;
@@ -8,7 +10,7 @@ use std::path::Path;
 use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
 use tokio_util::either::Either;
 
-use crate::url::{PeerUrl, Target};
+use crate::socket::url::{PeerUrl, Target};
 
 /// A connection between two members.
 pub(crate) type Stream = Either<TcpStream, UnixStream>;
