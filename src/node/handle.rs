@@ -385,8 +385,13 @@ impl Handle {
     /// # Errors
     ///
     /// [`Error::LimitReached`]: the user was above the limit before.
-    pub fn reserve_followed(&self, user: &str, namespace: &str, bytes: usize) -> Result<MemoryReservation, Error> {
-        let mut memory = self.inner.followed_keys.reservation(user, namespace.as_bytes());
+    pub fn reserve_followed(
+        &self,
+        caller: &Identity,
+        namespace: &[u8],
+        bytes: usize,
+    ) -> Result<MemoryReservation, Error> {
+        let mut memory = self.inner.followed_keys.reservation(caller.tenant(), &caller.client(), namespace);
         memory.grow(bytes).map_err(|_exceeded| Error::LimitReached("followed keys"))?;
         Ok(memory)
     }

@@ -69,6 +69,7 @@ pub use coordination::queues::MESSAGES_MAX;
 pub use coordination::synchronisers::{LeaveStatus, WaitOutcome};
 pub use error::{Error, Unavailable};
 pub use folders::{Entry, Folder, FolderRequest};
+pub use followed_keys::namespace_or_folder;
 pub use handle::{Handle, Header, Status};
 pub use ids::WallClock;
 pub use keyed_semaphore::KeyedSemaphore;

@@ -13,6 +13,8 @@ use thiserror::Error;
 pub struct MemoryBudget {
     used: Arc<AtomicUsize>,
     bytes_max: usize,
+    /// While the client uses less memory than this, it may exceed the limit of `total`, but not the limits above that one.
+    guaranteed_bytes: usize,
     /// A limit that this client shares with others.
     total: Option<Arc<MemoryBudget>>,
 }
@@ -33,7 +35,7 @@ impl MemoryBudget {
     /// Creates a budget. A client can reserve more memory while it has at most `bytes_max` bytes.
     #[must_use]
     pub fn new(bytes_max: usize) -> Self {
-        Self { used: Arc::default(), bytes_max, total: None }
+        Self { used: Arc::default(), bytes_max, guaranteed_bytes: 0, total: None }
     }
 
     /// Lets the reservations also count in `total`, which several clients share.
@@ -42,10 +44,17 @@ impl MemoryBudget {
         Self { total: Some(Arc::new(total.clone())), ..self }
     }
 
-    /// Counts bytes. Returns whether all limits had room before.
-    fn add(&self, bytes: usize) -> bool {
-        let had_room = self.used.fetch_add(bytes, Ordering::Relaxed) <= self.bytes_max;
-        self.total.as_ref().is_none_or(|total| total.add(bytes)) && had_room
+    /// Creates the budget of one of the clients that share this one. The others cannot take its first `guaranteed_bytes`.
+    pub(crate) fn share(&self, guaranteed_bytes: usize) -> Self {
+        Self { guaranteed_bytes, ..Self::new(usize::MAX).within(self) }
+    }
+
+    /// Counts bytes. Returns whether all limits had room before. The limit of this budget does not apply if the bytes are guaranteed.
+    fn add(&self, bytes: usize, is_guaranteed: bool) -> bool {
+        let before = self.used.fetch_add(bytes, Ordering::Relaxed);
+        let total_had_room =
+            self.total.as_ref().is_none_or(|total| total.add(bytes, before + bytes < self.guaranteed_bytes));
+        total_had_room && (is_guaranteed || before <= self.bytes_max)
     }
 
     fn remove(&self, bytes: usize) {
@@ -80,7 +89,7 @@ impl MemoryReservation {
     /// [`Exceeded`]: the client was above its limit before.
     pub fn grow(&mut self, bytes: usize) -> Result<(), Exceeded> {
         self.bytes += bytes;
-        if self.budget.add(bytes) { Ok(()) } else { Err(Exceeded) }
+        if self.budget.add(bytes, false) { Ok(()) } else { Err(Exceeded) }
     }
 
     /// Releases bytes.

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use api::{AccessTokens, Draining, FencingKeys, Paces, Requests, UserRates};
 use bytes::Bytes;
-use model::{Identity, KeyRange, KeyValue, RangeRequest, RangeResponse, Revision, namespace_of};
+use model::{Identity, KeyRange, KeyValue, RangeRequest, RangeResponse, Revision};
 use node::{Error, Handle, KeyedSemaphore, MemoryReservation};
 use recipes::ResourceKind;
 use tokio::task::yield_now;
@@ -112,9 +112,8 @@ impl Rest {
         key: &[u8],
         bytes: usize,
     ) -> Result<Option<MemoryReservation>, Error> {
-        let namespace = || String::from_utf8_lossy(namespace_of(key).unwrap_or_default().0);
         (bytes > UNCOUNTED_BYTES_MAX)
-            .then(|| self.handle.reserve_followed(caller.tenant(), &namespace(), bytes))
+            .then(|| self.handle.reserve_followed(caller, node::namespace_or_folder(key), bytes))
             .transpose()
     }
 

@@ -34,7 +34,7 @@ impl DataSize {
     pub const USER_KIB_MAX: i64 = if cfg!(test) { 500 } else { 100_000 };
 
     /// Maximum [`Self::keys`] of a lease to which a user other than root attaches keys. The end of the lease reads them one by one.
-    /// Each key can lie in another block of the store, and a read from an SSD takes up to 0.15 ms.
+    /// Each key can lie in another block of the store.
     pub const USER_LEASE_KEYS_MAX: i64 = if cfg!(test) { 500 } else { 5_000 };
 
     /// Duration of the work with this data: one for each key, and one for each KiB of large values.

@@ -168,13 +168,18 @@ const BOUNDS: &[(&str, &str, &[&str])] = &[
         "src/api/connection/account.rs",
         &["PASS_BYTES: usize = 16 * 1024;"],
     ),
-    ("watchers of one user", "src/api/grpc/watch.rs", &["USER_WATCHERS_MAX: usize = 50_000;"]),
+    (
+        "watchers of one user",
+        "src/api/grpc/watch.rs",
+        &["USER_WATCHERS_MAX: usize = 50_000;", "USER_WATCHERS_MAX - USER_WATCHERS_MAX / 5;"],
+    ),
     (
         "memory for the keys that streams and waiting requests of one user follow | 256 MiB in each namespace, and 768 MiB in all",
         "src/node/followed_keys.rs",
         &[
             "BYTES_MAX: usize = if cfg!(test) { 1024 * 1024 } else { 256 * 1024 * 1024 };",
             "TOTAL_BYTES_MAX: usize = 3 * BYTES_MAX;",
+            "GUARANTEED_BYTES: usize = BYTES_MAX / 32;",
         ],
     ),
     (
@@ -384,10 +389,14 @@ const BOUNDS: &[(&str, &str, &[&str])] = &[
         &["COUNT_COST: usize = COST_MAX / 100;"],
     ),
     (
-        "messages and loans in a work queue from which consumers take | 320,000",
+        "messages and loans in a work queue from which consumers take | 213,000",
         "src/state/apply/available_messages.rs",
-        &["QUEUE_COST_MAX: usize = COMMAND_COST_MAX - COMMAND_COST_MAX / 5;"],
+        &[
+            "QUEUE_COST_MAX: usize = COMMAND_COST_MAX - COMMAND_COST_MAX / 5;",
+            "ENTRY_SIZE_MIN: usize = BYTES_OF_A_KEY * 3 / 2;",
+        ],
     ),
+    ("memory for the indexes of all queues | 1 GiB", "src/state/apply/prefix_map.rs", &["else { 1 << 30 };"]),
     (
         "what one operation of `/v1` reads to change something | 500,000 keys, counted in the same way. If its user is not root: 250,000",
         "src/state/apply/recipe_ledger.rs",

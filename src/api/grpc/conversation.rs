@@ -113,7 +113,9 @@ mod tests {
         for compression in [None, Some(Gzip)] {
             let large = LargeMessages::new(&Extensions::new(), compression, &Paces::default());
             let answers = stream(Endless, Calls::new(&Arc::default()).stream(Method::Watch), large);
-            assert_eq!(answers.take(1000).count().now_or_never().is_none(), compression.is_some());
+            let begun = tokio::time::Instant::now();
+            answers.take(1000).count().await;
+            assert_eq!(begun.elapsed().is_zero(), compression.is_none());
         }
     }
 

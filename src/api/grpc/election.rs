@@ -56,7 +56,7 @@ impl Election {
             self.context.accept(Method::Campaign, request).await?;
         // Copies, because each field keeps the whole message in memory, with its unknown fields.
         let [name, value] = [name, value].map(|field| bytes::Bytes::copy_from_slice(&field));
-        let reserve = || self.context.handle().reserve_followed(caller.tenant(), "", value.len());
+        let reserve = || self.context.handle().reserve_followed(&caller, node::namespace_or_folder(&name), value.len());
         let _memory = (value.len() > SMALL_VALUE_BYTES).then(reserve).transpose().map_err(status)?;
         let prefix = prefix_of(&name);
         self.context.handle().locks().check_line(&caller, &prefix).map_err(status)?;

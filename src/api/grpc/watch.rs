@@ -42,6 +42,9 @@ const WATCHER_BYTES: usize = 1024;
 /// Maximum number of watchers of one [tenant](model::Identity::tenant) that is not root. One task serves the watchers of all users.
 const USER_WATCHERS_MAX: usize = 50_000;
 
+/// Maximum number of watchers of one subject of access tokens. The rest of its tenant's limit stays for the other subjects.
+const SUBJECT_WATCHERS_MAX: usize = USER_WATCHERS_MAX - USER_WATCHERS_MAX / 5;
+
 /// The watcher id in responses about all watchers of a stream, or about none.
 const NO_WATCHER: i64 = -1;
 
@@ -49,13 +52,35 @@ const NO_WATCHER: i64 = -1;
 #[derive(Debug)]
 pub(crate) struct Watch {
     context: ServiceContext,
-    /// A permit for each further watcher of a user.
-    user_watchers: Arc<KeyedSemaphore>,
+    limits: Arc<WatcherLimits>,
 }
+
+/// A permit for each further watcher of a tenant, and of a subject.
+#[derive(Debug)]
+struct WatcherLimits {
+    tenants: KeyedSemaphore,
+    subjects: KeyedSemaphore,
+}
+
+impl WatcherLimits {
+    fn new() -> Self {
+        Self { tenants: KeyedSemaphore::new(USER_WATCHERS_MAX), subjects: KeyedSemaphore::new(SUBJECT_WATCHERS_MAX) }
+    }
+
+    /// The permits for one watcher. Returns `None` at a limit.
+    fn acquire(&self, identity: &Identity) -> Option<Permits> {
+        let permit = |limit: &KeyedSemaphore, name: &str| limit.of(name.as_bytes()).try_acquire_owned().ok();
+        let of_subject = if identity.is_user() { None } else { Some(permit(&self.subjects, &identity.client())?) };
+        Some((permit(&self.tenants, identity.tenant())?, of_subject))
+    }
+}
+
+/// The permits of a watcher's tenant and of its subject.
+type Permits = (OwnedSemaphorePermit, Option<OwnedSemaphorePermit>);
 
 impl Watch {
     pub(crate) fn new(context: ServiceContext) -> Self {
-        Self { context, user_watchers: Arc::new(KeyedSemaphore::new(USER_WATCHERS_MAX)) }
+        Self { context, limits: Arc::new(WatcherLimits::new()) }
     }
 }
 
@@ -78,7 +103,7 @@ impl pb::watch_server::Watch for Watch {
             auth_seen: self.context.handle().auth().revision(),
             ranges: BTreeMap::new(),
             account,
-            user_watchers: Arc::clone(&self.user_watchers),
+            limits: Arc::clone(&self.limits),
             reserved: BTreeMap::new(),
             denied: BTreeSet::new(),
             is_dismissed: false,
@@ -119,7 +144,7 @@ enum Large {
 /// The part of one watcher in the limits of its address and its user.
 struct Reservation {
     _memory: MemoryReservation,
-    _permit: Option<OwnedSemaphorePermit>,
+    _permits: Option<Permits>,
 }
 
 /// The stream of a client.
@@ -136,7 +161,7 @@ struct Session {
     /// The range of each watcher.
     ranges: BTreeMap<i64, KeyRange>,
     account: Account,
-    user_watchers: Arc<KeyedSemaphore>,
+    limits: Arc<WatcherLimits>,
     /// Reservation of each watcher. The hub also keeps one that was compacted or denied, until the client cancels it.
     reserved: BTreeMap<i64, Reservation>,
     /// Watchers that the client may no longer read. Each gets a last response.
@@ -302,12 +327,12 @@ impl Session {
         let mut memory = self.account.responses().part();
         memory.grow(bytes_of(range)).ok()?;
         let auth = self.context.handle().auth();
-        let permit = if auth.is_enabled() && auth.permit_root(&self.identity).is_err() {
-            Some(self.user_watchers.of(self.identity.tenant().as_bytes()).try_acquire_owned().ok()?)
+        let permits = if auth.is_enabled() && auth.permit_root(&self.identity).is_err() {
+            Some(self.limits.acquire(&self.identity)?)
         } else {
             None
         };
-        Some(Reservation { _memory: memory, _permit: permit })
+        Some(Reservation { _memory: memory, _permits: permits })
     }
 
     async fn permit(&mut self, request: &WatchRequest) -> Result<(), Status> {
@@ -437,5 +462,23 @@ impl Session {
         }
         self.pieces = fragment::cut(response, self.context.message_bytes_max());
         self.pieces.pop_front().expect("a response is at least one piece")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use model::Grant;
+
+    use super::*;
+
+    #[test]
+    fn one_subject_leaves_watchers_for_the_others_of_its_tenant() {
+        let limits = WatcherLimits::new();
+        let take_all = |subject: &str| -> Vec<Permits> {
+            let identity =
+                Identity::of_subject(subject.to_owned(), Grant::everything().of_tenant("issuer", "a").into());
+            std::iter::from_fn(|| limits.acquire(&identity)).collect()
+        };
+        assert_eq!(["first", "second", "third"].map(take_all).each_ref().map(Vec::len), [40_000, 10_000, 0]);
     }
 }

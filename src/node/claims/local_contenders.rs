@@ -14,11 +14,12 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use consensus::beside_other_tasks;
-use model::{Event, EventKind, KeyRange, LeaseId, RangeRequest, Revision, namespace_of};
+use model::{Event, EventKind, KeyRange, LeaseId, RangeRequest, Revision};
 use recipes::{Place, Queue, SemaphoreLimit, sharers};
 use state::{DataSize, PrefixSearch, ReadError, Reader};
 
 use crate::claims::contender_limit::check_lines;
+use crate::followed_keys::namespace_or_folder;
 use crate::request_size::has_few_keys;
 
 /// Maximum [weight](DataSize::weight) of all lines that are followed for one user. It bounds their memory, the work for one change, and the time to
@@ -167,9 +168,9 @@ impl LocalContenders {
             // Nested lines can have the same estimate. The outer one then counts as heavier.
             lines.sort_unstable_by_key(|&(weight, prefix)| (weight, Reverse(prefix)));
             // The rank of a line is the weight of its namespace without the heavier lines.
-            let mut by_namespace = BTreeMap::<Option<&[u8]>, i64>::new();
+            let mut by_namespace = BTreeMap::<&[u8], i64>::new();
             let ranked = lines.into_iter().map(|(weight, prefix)| {
-                let rank = by_namespace.entry(namespace_of(prefix).map(|(name, _)| name)).or_default();
+                let rank = by_namespace.entry(namespace_or_folder(prefix)).or_default();
                 *rank += weight;
                 (Reverse(*rank), weight, prefix)
             });

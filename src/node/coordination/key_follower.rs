@@ -18,7 +18,7 @@ use watch::{ReaderId, Selection, WatchMessage, WatchRequest, WatchStream};
 use crate::coordination::client_wait::wait_for_clients;
 use crate::coordination::large_values::SHARED_BYTES_MIN;
 use crate::error::{Error, Unavailable};
-use crate::followed_keys::KEY_BYTES;
+use crate::followed_keys::{KEY_BYTES, namespace_or_folder};
 use crate::handle::{Handle, KEYS_AT_ONCE};
 use crate::memory_budget::{Exceeded, MemoryReservation};
 use crate::permission_watch::PermissionWatch;
@@ -113,11 +113,6 @@ impl Keys {
         };
         self.bytes -= before.as_ref().map_or(0, bytes_of);
     }
-}
-
-/// The namespace in which a range begins; empty if it has none.
-fn namespace_in(range: &KeyRange) -> &[u8] {
-    namespace_of(range.start()).unwrap_or_default().0
 }
 
 fn bytes_of(kv: &KeyValue) -> usize {
@@ -215,7 +210,7 @@ impl Handle {
         } else {
             None
         };
-        let mut memory = followed.reservation(caller.tenant(), namespace_in(&range));
+        let mut memory = followed.reservation(caller.tenant(), &caller.client(), namespace_or_folder(range.start()));
         // A user above the limit is refused before the work of the read.
         memory.grow(bytes_of_range(&range)).map_err(too_many_keys)?;
         let mut keys =
@@ -243,10 +238,14 @@ impl KeyFollower {
     }
 
     /// Makes the follower independent of its client. It then has the rights of the member, and its memory counts for the namespace of its keys.
+    /// Outside the namespaces, it counts with the other shared followers that the client's tenant has started.
     pub(crate) fn for_member(self) -> Result<Self, Error> {
-        let namespace = namespace_in(&self.range);
-        let account = format!("/{}/", String::from_utf8_lossy(namespace));
-        let mut memory = self.handle.inner().followed_keys.reservation(&account, namespace);
+        let (start, tenant) = (self.range.start(), self.permission.identity().tenant());
+        let account = match namespace_of(start) {
+            Some((namespace, _)) => format!("/{}/", String::from_utf8_lossy(namespace)),
+            None => format!("//{tenant}"),
+        };
+        let mut memory = self.handle.inner().followed_keys.reservation(&account, &account, namespace_or_folder(start));
         memory.grow(bytes_of_range(&self.range) + self.keys.bytes).map_err(too_many_keys)?;
         if let Some(stream) = &self.stream {
             stream.set_reader(ReaderId::of_user(&account));

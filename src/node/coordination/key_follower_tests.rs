@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use model::{DeleteRequest, Identity, PutRequest, Rejection};
+use model::{DeleteRequest, Grant, Identity, PutRequest, Rejection, RightSet};
 
 use super::*;
 use crate::Node;
@@ -154,4 +154,21 @@ fn followed_keys_do_not_keep_the_message_of_an_event() {
     let mut keys = Keys { by_name: BTreeMap::new(), revision: Revision::ZERO, bytes: 0 };
     keys.follow(&Event { kind: EventKind::Put, kv, previous: None });
     assert!(message.is_unique() && keys.get(b"key").unwrap().value == "value");
+}
+
+#[tokio::test]
+async fn the_shared_followers_of_two_tenants_without_a_namespace_have_separate_limits() {
+    let directory = tempfile::tempdir().unwrap();
+    let node = start(directory.path().join("a")).await;
+    let (handle, mut followers) = (node.handle(), Vec::new());
+    for prefix in ["a-", "b-"] {
+        let grant = Grant::new(vec![(RightSet::of(&[Right::Read]), prefix.into())]).unwrap();
+        let tenant = Identity::of_subject(prefix.to_owned(), grant.of_tenant("issuer", prefix).into());
+        let put = PutRequest { key: prefix.into(), value: vec![0; 1_100_000].into(), ..Default::default() };
+        handle.put(Identity::default(), put).await.unwrap();
+        let follower = handle.follow_keys(&tenant, KeyRange::prefix(prefix.into())).await.unwrap();
+        followers.push(follower.for_member().unwrap());
+    }
+    drop((handle, followers));
+    node.stop().await.unwrap();
 }

@@ -195,7 +195,7 @@ impl WatchOptions {
     ) -> Result<Counted<Vec<Frame>>, Problem> {
         let namespace = &self.selection.set().namespace;
         let reserve = |bytes| {
-            rest.handle.reserve_followed(self.caller.tenant(), namespace.as_str(), bytes).map_err(Problem::of_read)
+            rest.handle.reserve_followed(&self.caller, namespace.as_str().as_bytes(), bytes).map_err(Problem::of_read)
         };
         let counted = || {
             // A user above the limit is refused before the work.

@@ -75,6 +75,7 @@ const EVENTS: [(&str, &[Event]); 9] = [
             ("session", "SessionState"),
             ("granted", "SessionClaim"),
             ("queued", "SessionClaim"),
+            ("unknown", "SessionClaim"),
             ("lost", "LostClaim"),
             ("revoke-requested", "RevokeRequested"),
             ("ended", "SessionEnded"),

@@ -11,7 +11,6 @@ use serde::Serialize;
 use tokio::task::coop::consume_budget;
 use utoipa::ToSchema;
 
-use crate::claims::document::ClaimState;
 use crate::request::resource::{Resource, claim_of_key, claimed_verbatim};
 use crate::state::ReadAt;
 
@@ -25,20 +24,42 @@ pub(crate) struct SessionClaim {
     #[schema(examples("/v1/locks/nightly"))]
     pub(crate) resource: String,
     /// State of the claim. A leader has the state `held`.
-    pub(crate) state: ClaimState,
-    /// Its fencing token; absent while it waits.
+    pub(crate) state: SessionClaimState,
+    /// Its fencing token; present only in the state `held`.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(examples(18420))]
     pub(crate) token: Option<i64>,
 }
 
+/// State of a session's claim.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum SessionClaimState {
+    /// It holds.
+    Held,
+    /// It waits.
+    Queued,
+    /// The claim exists, but its queue exceeds a limit of the member. Do not assume that it holds.
+    Unknown,
+}
+
 impl SessionClaim {
+    /// A claim on `resource` that the member could not read because of a [limit](is_limit).
+    pub(crate) fn unknown(resource: &Resource) -> Self {
+        Self { resource: resource.url(), state: SessionClaimState::Unknown, token: None }
+    }
+
     /// The claim on `resource`.
     pub(crate) fn of(resource: &Resource, claim: &Claim) -> Self {
-        let state = ClaimState::of(claim);
+        let state = if claim.is_held() { SessionClaimState::Held } else { SessionClaimState::Queued };
         let token = claim.is_held().then(|| claim.token.get());
         Self { resource: resource.url(), state, token }
     }
+}
+
+/// Whether a limit has stopped the read of a claim. Other writers of its queue can cause this, so it must not hide the session's other claims.
+pub(crate) const fn is_limit(error: &node::Error) -> bool {
+    matches!(error, node::Error::Rejected(Rejection::RequestTooLarge) | node::Error::LimitReached(_))
 }
 
 /// The claims of a session, without claims that the caller may not read.
@@ -52,6 +73,7 @@ pub(crate) async fn claims_of(
         match at.rest.handle.locks().known_claim_of(at.caller, &resource.claimable(), session.lease()).await {
             Ok(claim) => claims.extend(claim.map(|claim| SessionClaim::of(&resource, &claim))),
             Err(node::Error::Rejected(Rejection::PermissionDenied)) => {}
+            Err(error) if is_limit(&error) => claims.push(SessionClaim::unknown(&resource)),
             Err(error) => return Err(error),
         }
         consume_budget().await;

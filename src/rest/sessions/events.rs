@@ -7,6 +7,8 @@
 //! After each change of the session's keys, the stream reads the claims with these keys, and sends the difference to the last known state. After a
 //! gap in the changes, it reads all claims. So it misses only claims that appeared and disappeared within the gap.
 //!
+//! If a limit stops the read of a claim, the claim has the state `unknown`. The stream reads it again after a pause, and follows the others meanwhile.
+//!
 //! The known claims count for the user, as the keys that it follows. Above that limit, a stream with many claims ends.
 
 use std::collections::{BTreeMap, VecDeque};
@@ -17,9 +19,9 @@ use axum::extract::State;
 use axum::http::{HeaderMap, Method};
 use axum::response::Response;
 use bytes::Bytes;
-use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
+use futures::{FutureExt, StreamExt};
 use model::{KeyRange, Rejection, Revision, Right};
 use node::{Claim, DisconnectGrace, MemoryReservation, SessionChange, SessionFact, SessionFeed};
 use recipes::ResourceKind;
@@ -27,6 +29,7 @@ use recipes::names::{Namespace, SessionId};
 use serde::Serialize;
 use tokio::task::coop::consume_budget;
 use tokio::task::yield_now;
+use tokio::time::sleep;
 use utoipa::ToSchema;
 
 use crate::events::framing::{Awaited, Frame, Framing, Heartbeat, Source, respond};
@@ -35,7 +38,7 @@ use crate::request::call::Call;
 use crate::request::caller::Caller;
 use crate::request::path::SessionPath;
 use crate::request::resource::Resource;
-use crate::sessions::claims::{CLAIMS_MAX, SessionClaim, claimed_resources};
+use crate::sessions::claims::{CLAIMS_MAX, SessionClaim, claimed_resources, is_limit};
 use crate::sessions::notice::{Notice, NoticeKind};
 use crate::sessions::record::Lifetime;
 use crate::sessions::{Session, SessionState, find_record, not_found};
@@ -44,13 +47,16 @@ use crate::state::Rest;
 /// Memory of a known claim and of the wait for its grant, beside the copies of its path.
 const CLAIM_BYTES: usize = 1024;
 
+/// Pause before the stream reads the claims again that it could not follow.
+const RETRY_PAUSE: Duration = Duration::from_secs(5);
+
 /// The end of a claim or a candidacy.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct LostClaim {
     /// Path of the lock or the election.
     #[schema(examples("/v1/locks/nightly"))]
     pub(crate) resource: String,
-    /// Its fencing token, which is stale now; absent if the claim waited.
+    /// Its fencing token, which is stale now; absent unless the last state of the claim was `held`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) token: Option<i64>,
     /// Reason of the loss.
@@ -95,6 +101,9 @@ pub(crate) struct SessionEnded {
 /// Events: `session` is the first one, with all current `claims`; a claim that is missing there is lost. After changes: `queued`, `granted`, `lost`
 /// and `revoke-requested`. `ended` is the last one. The stream sends a blank line every `keepalive_interval`, every quarter of the
 /// `disconnect_grace`, and at least every 10 s. It follows at most 1,000 claims.
+///
+/// The event `unknown` means that the queue of a claim exceeds a limit of the member. The stream reads this claim again every 5 s. When the queue
+/// is short enough, it sends `queued` or `granted`.
 ///
 /// The stream does not keep the session alive: send keepalives as well. After the end of its last stream, a session with a `disconnect_grace` lives
 /// only for that time. With authentication, only the streams of the session's owner start or delay this time.
@@ -150,6 +159,7 @@ pub(crate) async fn follow(
         grace,
         has_renewed: false,
         is_over: false,
+        has_retry: false,
         feed,
         claims: BTreeMap::new(),
         memory: None,
@@ -175,12 +185,14 @@ struct SessionEvents {
     has_renewed: bool,
     /// Whether the stream ends after `frames`.
     is_over: bool,
+    /// Whether `decisions` has a future for [`Trigger::Retry`].
+    has_retry: bool,
     feed: SessionFeed,
     /// The claims in the state that was sent last, by the path of their lock or election.
     claims: BTreeMap<String, KnownClaim>,
     /// The reservation for `claims` and `decisions`.
     memory: Option<MemoryReservation>,
-    /// One future for each waiting claim, which ends when the claim no longer waits.
+    /// One future for each waiting claim, which ends when the claim no longer waits. One more for a retry.
     decisions: FuturesUnordered<BoxFuture<'static, Trigger>>,
     frames: VecDeque<Frame>,
     heartbeat: Heartbeat,
@@ -207,6 +219,8 @@ struct KnownClaim {
     token: Revision,
     /// Its record and its places, if the record is a separate key. The claim needs all of them, and they can lie outside the resource's prefix.
     keys: Vec<Bytes>,
+    /// Whether the stream would miss the grant of the claim.
+    is_unfollowed: bool,
 }
 
 impl KnownClaim {
@@ -216,7 +230,7 @@ impl KnownClaim {
         } else {
             Vec::new()
         };
-        Self { claim: SessionClaim::of(resource, claim), token: claim.token, keys }
+        Self { claim: SessionClaim::of(resource, claim), token: claim.token, keys, is_unfollowed: false }
     }
 
     /// Estimates its memory.
@@ -237,7 +251,9 @@ enum Trigger {
     Fact(Option<SessionFact>),
     Decided(Resource),
     /// The member no longer follows a waiting claim, so the stream would miss its grant.
-    Unfollowed,
+    Unfollowed(Resource),
+    /// The end of [`RETRY_PAUSE`].
+    Retry,
 }
 
 impl Source for SessionEvents {
@@ -273,7 +289,11 @@ impl SessionEvents {
     async fn handle(&mut self, trigger: Trigger) {
         match trigger {
             Trigger::Decided(resource) => self.read_claims(|other, _| *other == resource).await,
-            Trigger::Unfollowed => self.stop(),
+            Trigger::Unfollowed(resource) => self.retry_later(&resource),
+            Trigger::Retry => {
+                self.has_retry = false;
+                self.read_claims(|_, known| known.is_unfollowed).await;
+            }
             Trigger::Fact(Some(SessionFact::Changed(change))) => self.handle_change(&change).await,
             Trigger::Fact(Some(SessionFact::Shortened { remaining })) => self.renew_once(remaining).await,
             Trigger::Fact(Some(SessionFact::TtlChanged { .. })) => self.set_interval(),
@@ -376,7 +396,7 @@ impl SessionEvents {
     }
 
     /// Reads new claims, and known claims for which `is_touched` is true. Checks that the other claims still exist. Sends all
-    /// differences. An error ends the stream, because the stream could miss a grant or a loss.
+    /// differences. An error other than a limit ends the stream, because the stream could miss a grant or a loss.
     async fn try_read_claims(
         &mut self,
         is_touched: impl Fn(&Resource, &KnownClaim) -> bool,
@@ -407,6 +427,7 @@ impl SessionEvents {
                 (known, Ok(Some(claim))) => self.update_claim(resource, known, claim),
                 (Some(known), Ok(None)) => self.remove_claim(known).await,
                 (None, Ok(None) | Err(node::Error::Rejected(Rejection::PermissionDenied))) => {}
+                (known, Err(error)) if is_limit(&error) => self.mark_as_unknown(&resource, known),
                 (_, Err(error)) => {
                     self.stop();
                     return Err(error);
@@ -426,13 +447,36 @@ impl SessionEvents {
         }
         self.claims.insert(resource.url(), now);
         // The keys of a priority election change when a candidate becomes the leader, so it needs no future.
-        let is_followed = claim.places.is_empty() || known.is_some_and(|known| known.token == claim.token);
+        let is_followed =
+            claim.places.is_empty() || known.is_some_and(|known| known.token == claim.token && !known.is_unfollowed);
         if !claim.is_held() && !is_followed {
             let (handle, caller) = (self.rest.handle.clone(), self.caller.identity());
             self.decisions.push(Box::pin(async move {
-                let decided = handle.locks().wait_until_decided(&caller, &claim).await;
-                decided.map_or(Trigger::Unfollowed, |()| Trigger::Decided(resource))
+                match handle.locks().wait_until_decided(&caller, &claim).await {
+                    Ok(()) => Trigger::Decided(resource),
+                    Err(_) => Trigger::Unfollowed(resource),
+                }
             }));
+        }
+    }
+
+    /// Sends the state `unknown`, unless the client has it.
+    fn mark_as_unknown(&mut self, resource: &Resource, known: Option<KnownClaim>) {
+        let claim = SessionClaim::unknown(resource);
+        if known.as_ref().is_none_or(|known| known.claim != claim) {
+            self.frames.push_back(Frame::event("unknown", &claim));
+        }
+        let (token, keys) = known.map_or((Revision::ZERO, Vec::new()), |known| (known.token, known.keys));
+        self.claims.insert(resource.url(), KnownClaim { claim, token, keys, is_unfollowed: true });
+        self.retry_later(resource);
+    }
+
+    /// Reads a known claim again within [`RETRY_PAUSE`].
+    fn retry_later(&mut self, resource: &Resource) {
+        let Some(known) = self.claims.get_mut(&resource.url()) else { return };
+        known.is_unfollowed = true;
+        if !std::mem::replace(&mut self.has_retry, true) {
+            self.decisions.push(Box::pin(sleep(RETRY_PAUSE).map(|()| Trigger::Retry)));
         }
     }
 

@@ -12,7 +12,7 @@ use recipes::{Contender, Queue};
 
 use crate::Fault;
 use crate::apply::discarded::Discarded;
-use crate::apply::prefix_map::PrefixMap;
+use crate::apply::prefix_map::{PrefixMap, memory_of_key};
 use crate::budget::COMMAND_COST_MAX;
 use crate::data_size::counted_bytes;
 use crate::layers::ReadView;
@@ -25,6 +25,9 @@ const INDEXES_MAX: usize = 4_096;
 /// Maximum cost of the messages and holds in a queue from which consumers take. A queue for dead letters can have more messages than clients send.
 /// All writes wait while the members read them for the first consumer. The rest of the budget is enough to take a message.
 pub(super) const QUEUE_COST_MAX: usize = COMMAND_COST_MAX - COMMAND_COST_MAX / 5;
+
+/// Minimum [size](size_of_entry) of a message or a hold. A queue can have one hold for each message that clients send, but not many more keys.
+const ENTRY_SIZE_MIN: usize = BYTES_OF_A_KEY * 3 / 2;
 
 /// The indexes of all queues.
 #[derive(Debug)]
@@ -49,6 +52,8 @@ struct Index {
     available: Queue,
     /// Sum of the [sizes](size_of_entry) of all messages and holds.
     size: usize,
+    /// Estimated memory of the index in bytes.
+    memory: usize,
     /// Whether the scan has ended at [`QUEUE_COST_MAX`]. Then only `size` is valid, as a lower bound. It spares later consumers the scan.
     is_partial: bool,
 }
@@ -79,15 +84,33 @@ impl AvailableMessages {
             self.make_room();
         }
         if let Some(former) = self.indexes.remove(messages) {
-            self.by_holds.remove(&former.holds);
-            self.discarded.add(former.into_entries());
+            self.discard_removed(former);
         }
         if let Some(others) = self.by_holds.remove(holds) {
             self.discard(&others);
         }
+        self.indexes.count_growth(index.memory);
         self.indexes.insert(messages, index);
         self.by_holds.insert(holds, Bytes::copy_from_slice(messages));
         Ok(())
+    }
+
+    /// Records that a consumer uses the index of these messages.
+    pub(super) fn mark_as_used(&mut self, messages: &[u8]) {
+        self.indexes.mark_as_used(messages);
+    }
+
+    /// Drops the least recently used indexes, if all together use too much memory.
+    pub(super) fn evict(&mut self) {
+        for (_, index) in self.indexes.evict(|index| index.memory) {
+            self.discard_removed(index);
+        }
+    }
+
+    /// Drops an index that is no longer in `indexes`.
+    fn discard_removed(&mut self, index: Index) {
+        self.by_holds.remove(&index.holds);
+        self.discarded.add(index.into_entries());
     }
 
     /// Drops the index of the messages with this prefix, if there is one.
@@ -114,10 +137,10 @@ impl AvailableMessages {
             return;
         }
         let key = &event.kv.key;
+        self.indexes.count_growth(memory_of_entry(&event.kv));
         let removed = self.indexes.visit(key, |messages, index| index.follow_message(messages, event));
         for (_, index) in removed {
-            self.by_holds.remove(&index.holds);
-            self.discarded.add(index.into_entries());
+            self.discard_removed(index);
         }
         let indexes = &mut self.indexes;
         let removed = self.by_holds.visit(key, |holds, messages| {
@@ -134,13 +157,15 @@ impl AvailableMessages {
 impl Index {
     fn read(view: &ReadView, messages: &Bytes, holds: &Bytes) -> Result<Self, Fault> {
         let keys = |prefix: &Bytes| Merge::open(view, &KeyRange::prefix(prefix.clone()), view.revision);
-        let (mut size, mut held, mut created, mut available) = (0, Vec::new(), Vec::new(), Vec::new());
+        let (mut size, mut memory) = (0, 0);
+        let (mut held, mut created, mut available) = (Vec::new(), Vec::new(), Vec::new());
         for found in keys(holds) {
             let hold = found?.into_kv()?;
             size += size_of_entry(&hold);
             if is_too_large(size) {
                 return Ok(Self::partial(holds, size));
             }
+            memory += memory_of_entry(&hold);
             held.push(Bytes::copy_from_slice(&hold.key[holds.len()..]));
         }
         // Both scans ascend, so no name needs a search.
@@ -152,6 +177,7 @@ impl Index {
             if is_too_large(size) {
                 return Ok(Self::partial(holds, size));
             }
+            memory += memory_of_entry(&message);
             created.push((Bytes::copy_from_slice(name), message.create_revision));
             while next_held.next_if(|held| *held < name).is_some() {}
             if next_held.peek() != Some(&name) {
@@ -166,6 +192,7 @@ impl Index {
             created,
             available: available.into(),
             size,
+            memory,
             is_partial: false,
         })
     }
@@ -175,8 +202,11 @@ impl Index {
     }
 
     fn follow_size(&mut self, event: &Event) {
-        self.size += if event.kind == EventKind::Put { size_of_entry(&event.kv) } else { 0 };
-        self.size = self.size.saturating_sub(event.previous.as_ref().map_or(0, size_of_entry));
+        let put = (event.kind == EventKind::Put).then_some(&event.kv);
+        let changed = |sum: usize, of: fn(&KeyValue) -> usize| {
+            (sum + put.map_or(0, of)).saturating_sub(event.previous.as_ref().map_or(0, of))
+        };
+        (self.size, self.memory) = (changed(self.size, size_of_entry), changed(self.memory, memory_of_entry));
     }
 
     /// Takes the index apart into its names and keys.
@@ -224,7 +254,12 @@ impl Index {
 
 /// The cost of reading a message or a hold, in bytes. It is not rounded, because all keys of a queue can be just below a step.
 fn size_of_entry(kv: &KeyValue) -> usize {
-    BYTES_OF_A_KEY + counted_bytes(kv)
+    (BYTES_OF_A_KEY + counted_bytes(kv)).max(ENTRY_SIZE_MIN)
+}
+
+/// Estimates the memory of a message or a hold in bytes. An index has up to two copies of its name.
+fn memory_of_entry(kv: &KeyValue) -> usize {
+    2 * memory_of_key(&kv.key)
 }
 
 const fn is_too_large(size: usize) -> bool {
@@ -235,6 +270,22 @@ const fn is_too_large(size: usize) -> bool {
 mod tests {
     use super::*;
     use crate::apply::discarded::FREED_BY_PUT;
+    use crate::apply::prefix_map::MEMORY_BYTES_MAX;
+
+    #[test]
+    fn the_unused_index_is_dropped_when_two_outgrow_the_memory() {
+        let mut messages = AvailableMessages::new();
+        for queue in ["a/", "b/"] {
+            messages.indexes.insert(queue.as_bytes(), Index::default());
+            for number in 0..MEMORY_BYTES_MAX / 3 / memory_of_key(b"a/00000") {
+                let kv = KeyValue { key: format!("{queue}{number:05}").into(), ..KeyValue::default() };
+                messages.follow(&Event { kind: EventKind::Put, kv, previous: None });
+            }
+        }
+        messages.mark_as_used(b"a/");
+        messages.evict();
+        assert_eq!([b"a/", b"b/"].map(|queue| messages.get(queue, b"").is_some()), [true, false]);
+    }
 
     #[test]
     fn later_events_free_a_dropped_index_in_steps() {

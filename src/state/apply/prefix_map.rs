@@ -1,4 +1,4 @@
-//! Data by prefix of keys, with a bounded search for the prefixes of one key.
+//! Data by prefix of keys, with bounded memory and a bounded search for the prefixes of one key.
 
 use std::collections::BTreeMap;
 
@@ -15,17 +15,48 @@ const STEPS_MAX: usize = if cfg!(test) { 4 } else { 64 };
 /// Number of events from which a change updates only the innermost entry of each key, and searches with a quarter of the steps.
 const LARGE_CHANGE_EVENTS: usize = 10_000;
 
+/// Maximum memory of the data in one map. It is enough for 4 million messages with short names.
+pub(super) const MEMORY_BYTES_MAX: usize = if cfg!(test) { 256 * 1024 } else { 1 << 30 };
+
+/// Growth in bytes after which the map adds up the memory of its data again.
+const UNCHECKED_BYTES_MAX: usize = MEMORY_BYTES_MAX / 64;
+
+/// Memory of a key in an index, without the bytes of the key.
+const INDEXED_KEY_BYTES: usize = 96;
+
+/// Estimates the memory in bytes of one copy of a key in an index.
+pub(super) const fn memory_of_key(key: &[u8]) -> usize {
+    INDEXED_KEY_BYTES + key.len()
+}
+
 /// A map from prefixes to data that can be rebuilt from the keys.
 #[derive(Debug)]
 pub(super) struct PrefixMap<T> {
-    entries: BTreeMap<Bytes, T>,
+    entries: BTreeMap<Bytes, Entry<T>>,
     search: PrefixSearch,
     is_change_large: bool,
+    /// Number of calls of [`Self::mark_as_used`].
+    uses: u64,
+    /// Growth since the last sum of the memory.
+    unchecked_bytes: usize,
+}
+
+#[derive(Debug)]
+struct Entry<T> {
+    data: T,
+    /// The map's number of uses at the last use of this entry.
+    used_at: u64,
 }
 
 impl<T> PrefixMap<T> {
     pub(super) const fn new() -> Self {
-        Self { entries: BTreeMap::new(), search: PrefixSearch::new(None), is_change_large: false }
+        Self {
+            entries: BTreeMap::new(),
+            search: PrefixSearch::new(None),
+            is_change_large: false,
+            uses: 0,
+            unchecked_bytes: 0,
+        }
     }
 
     /// Sets the maxima of [`Self::visit`] for a change with so many events.
@@ -42,30 +73,67 @@ impl<T> PrefixMap<T> {
     }
 
     pub(super) fn get(&self, prefix: &[u8]) -> Option<&T> {
-        self.entries.get(prefix)
+        self.entries.get(prefix).map(|entry| &entry.data)
     }
 
     pub(super) fn get_mut(&mut self, prefix: &[u8]) -> Option<&mut T> {
-        self.entries.get_mut(prefix)
+        self.entries.get_mut(prefix).map(|entry| &mut entry.data)
+    }
+
+    /// Makes an entry the last one that [`Self::evict`] removes.
+    pub(super) fn mark_as_used(&mut self, prefix: &[u8]) {
+        self.uses += 1;
+        if let Some(entry) = self.entries.get_mut(prefix) {
+            entry.used_at = self.uses;
+        }
+    }
+
+    /// Records that the data may have grown by so many bytes.
+    pub(super) const fn count_growth(&mut self, bytes: usize) {
+        self.unchecked_bytes += bytes;
+    }
+
+    /// Removes and returns the least recently used entries, until the others fit into [`MEMORY_BYTES_MAX`].
+    pub(super) fn evict(&mut self, memory_of: impl Fn(&T) -> usize) -> Vec<(Bytes, T)> {
+        if self.unchecked_bytes < UNCHECKED_BYTES_MAX {
+            return Vec::new();
+        }
+        self.unchecked_bytes = 0;
+        let mut bytes: usize = self.entries.values().map(|entry| memory_of(&entry.data)).sum();
+        if bytes <= MEMORY_BYTES_MAX {
+            return Vec::new();
+        }
+        let mut by_use: Vec<_> = self.entries.iter().map(|(prefix, entry)| (entry.used_at, prefix.clone())).collect();
+        by_use.sort_unstable();
+        let mut evicted = Vec::new();
+        for (_, prefix) in by_use {
+            if bytes > MEMORY_BYTES_MAX
+                && let Some(data) = self.remove(&prefix)
+            {
+                bytes -= memory_of(&data);
+                evicted.push((prefix, data));
+            }
+        }
+        evicted
     }
 
     /// Adds an entry, with a copy of the prefix.
     pub(super) fn insert(&mut self, prefix: &[u8], data: T) {
-        self.entries.insert(Bytes::copy_from_slice(prefix), data);
+        self.entries.insert(Bytes::copy_from_slice(prefix), Entry { data, used_at: self.uses });
         self.search = PrefixSearch::new(None);
     }
 
     pub(super) fn remove(&mut self, prefix: &[u8]) -> Option<T> {
-        self.entries.remove(prefix)
+        self.entries.remove(prefix).map(|entry| entry.data)
     }
 
     pub(super) fn retain(&mut self, mut is_kept: impl FnMut(&T) -> bool) {
-        self.entries.retain(|_, data| is_kept(data));
+        self.entries.retain(|_, entry| is_kept(&entry.data));
     }
 
     /// Removes all entries, and returns their data.
     pub(super) fn take_all(&mut self) -> impl Iterator<Item = T> + use<T> {
-        std::mem::take(&mut self.entries).into_values()
+        std::mem::take(&mut self.entries).into_values().map(|entry| entry.data)
     }
 
     /// Visits the entries whose prefixes begin `key`, the longest first.
@@ -79,21 +147,39 @@ impl<T> PrefixMap<T> {
             steps += 1;
             too_far.extend((steps > steps_max).then(|| prefix.clone()));
         };
-        self.search.visit(&mut self.entries, key, passed, |prefix, data| {
+        self.search.visit(&mut self.entries, key, passed, |prefix, entry| {
             nested += 1;
             if nested > nested_max {
                 too_nested.push(prefix.clone());
             } else {
-                visit(prefix, data);
+                visit(prefix, &mut entry.data);
             }
         });
-        too_far.iter().chain(&too_nested).filter_map(|prefix| self.entries.remove_entry(prefix)).collect()
+        too_far
+            .into_iter()
+            .chain(too_nested)
+            .filter_map(|prefix| self.remove(&prefix).map(|data| (prefix, data)))
+            .collect()
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_least_recently_used_entries_are_evicted_first() {
+        let mut map = PrefixMap::new();
+        for prefix in [b"a", b"b", b"c", b"d", b"a"] {
+            if map.get(prefix).is_none() {
+                map.insert(prefix, MEMORY_BYTES_MAX / 2);
+                map.count_growth(MEMORY_BYTES_MAX / 2);
+            }
+            map.mark_as_used(prefix);
+        }
+        let evicted: Vec<Bytes> = map.evict(|bytes| *bytes).into_iter().map(|(prefix, _)| prefix).collect();
+        assert_eq!(evicted, ["b", "c"]);
+    }
 
     #[test]
     fn a_large_change_removes_entries_that_make_its_search_long() {

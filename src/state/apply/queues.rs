@@ -14,7 +14,7 @@ use crate::ReadError;
 use crate::apply::available_messages::{AvailableMessages, QUEUE_COST_MAX};
 use crate::apply::discarded::Discarded;
 use crate::apply::long_work::{LongWork, work_on};
-use crate::apply::prefix_map::PrefixMap;
+use crate::apply::prefix_map::{PrefixMap, memory_of_key};
 use crate::apply::queue_heads::QueueHeads;
 use crate::apply::write_batch::WriteBatch;
 use crate::budget::COST_MAX;
@@ -33,6 +33,8 @@ pub(crate) const LINE_WEIGHT_MAX: i64 = COST_MAX as i64;
 pub(crate) struct Line {
     pub(crate) queue: Queue,
     pub(crate) weight: i64,
+    /// Estimated memory of the queue in bytes.
+    memory: usize,
 }
 
 /// The index of contenders.
@@ -65,8 +67,10 @@ impl Queues {
             let line = line?;
             self.discarded.free(line.queue.len());
             self.built.extend(line.queue.nth(line.queue.len() / 2).map(|contender| contender.key.clone()));
+            self.by_prefix.count_growth(line.memory);
             self.by_prefix.insert(prefix, line);
         }
+        self.by_prefix.mark_as_used(prefix);
         self.by_prefix.get(prefix).filter(|line| line.weight <= weight_max).ok_or(Rejection::RequestTooLarge.into())
     }
 
@@ -92,6 +96,7 @@ impl Queues {
             work_on(keys.iter().sum(), self.long_work, build);
             built?;
         }
+        self.messages.mark_as_used(messages);
         let (available, cost) = self.messages.get(messages, holds).expect("it was built");
         if !fits(cost) {
             return Err(Rejection::RequestTooLarge.into());
@@ -122,12 +127,15 @@ impl Queues {
         let created = event.previous.as_ref().map(|previous| previous.create_revision);
         let heads = Arc::clone(&self.heads);
         let first = |queue: &Queue| queue.head().map(|first| first.create_revision);
-        self.for_each_prefix_of(key, |prefix, Line { queue, weight }| {
+        self.by_prefix.count_growth(memory_of_key(key));
+        self.for_each_prefix_of(key, |prefix, Line { queue, weight, memory }| {
             *weight -= event.previous.as_ref().map_or(0, weight_in_line);
+            *memory = memory.saturating_sub(event.previous.as_ref().map_or(0, |_| memory_of_key(key)));
             let before = first(queue);
             match event.kind {
                 EventKind::Put => {
                     *weight += weight_in_line(&event.kv);
+                    *memory += memory_of_key(key);
                     queue.join(&event.kv);
                 }
                 EventKind::Delete => queue.remove(created.unwrap_or(Revision::ZERO), key),
@@ -141,18 +149,26 @@ impl Queues {
 
     /// Visits the queues in which `key` contends, and drops some if there are too many.
     fn for_each_prefix_of(&mut self, key: &Bytes, visit: impl FnMut(&Bytes, &mut Line)) {
-        for (prefix, line) in self.by_prefix.visit(key, visit) {
+        let removed = self.by_prefix.visit(key, visit);
+        self.discard(removed);
+    }
+
+    fn discard(&mut self, removed: Vec<(Bytes, Line)>) {
+        for (prefix, line) in removed {
             self.discarded.add(line.queue.into_contenders());
             self.heads.change(&prefix, None, 0);
         }
     }
 
-    /// Drops queues if there are too many, in total or with the same keys. A command pays once for each queue, so the queues stay
-    /// until its end.
+    /// Drops queues if they use too much memory, or if there are too many, in total or with the same keys. A command pays once for each
+    /// queue, so the queues stay until its end.
     pub(crate) fn end_command(&mut self) {
         while let Some(key) = self.built.pop() {
             self.for_each_prefix_of(&key, |_, _| {});
         }
+        let evicted = self.by_prefix.evict(|line| line.memory);
+        self.discard(evicted);
+        self.messages.evict();
         if self.by_prefix.len() >= QUEUES_MAX {
             self.by_prefix.retain(|line| !line.queue.is_empty());
         }
@@ -180,14 +196,36 @@ fn scan(batch: &WriteBatch<'_>, range: &KeyRange, weight_max: i64) -> Result<Lin
     if batch.view().shared.key_counts.read().size_within(range).weight() > weight_max {
         return Err(Rejection::RequestTooLarge.into());
     }
-    let (mut contenders, mut weight) = (Vec::new(), 0);
+    let (mut contenders, mut weight, mut memory) = (Vec::new(), 0, 0);
     for found in batch.scan_line(range) {
         let kv = found?.into_kv()?;
         weight += weight_in_line(&kv);
         if weight > weight_max {
             return Err(Rejection::RequestTooLarge.into());
         }
+        memory += memory_of_key(&kv.key);
         contenders.push(Contender::of(&kv));
     }
-    Ok(Line { queue: contenders.into(), weight })
+    Ok(Line { queue: contenders.into(), weight, memory })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::apply::prefix_map::MEMORY_BYTES_MAX;
+
+    #[test]
+    fn a_queue_that_outgrows_the_memory_is_dropped_at_the_end_of_a_command() {
+        let mut queues = Queues::new(Arc::default(), |work| work());
+        queues.by_prefix.insert(b"a/", Line::default());
+        let fitting = MEMORY_BYTES_MAX / memory_of_key(b"a/00000");
+        for (numbers, is_kept) in [(0..fitting, true), (fitting..2 * fitting, false)] {
+            let kv = |number| KeyValue { key: format!("a/{number:05}").into(), ..KeyValue::default() };
+            let events: Vec<_> =
+                numbers.map(|number| Event { kind: EventKind::Put, kv: kv(number), previous: None }).collect();
+            queues.follow_change(&events, 0);
+            queues.end_command();
+            assert_eq!((queues.by_prefix.get(b"a/").is_some(), queues.heads.is_followed(b"a/")), (is_kept, is_kept));
+        }
+    }
 }

@@ -134,7 +134,7 @@ fn a_work_queue_shares_the_budget_with_guards_whether_or_not_it_is_in_memory() {
     let (mut rig, user) = (secured(), subject("u", &READ_WRITE, "/a/"));
     run(&mut rig, &user, grant(1)).unwrap();
     let token = rig.reader().revision().next();
-    for (folder, keys) in [("locks/x", 120), ("m", 450)] {
+    for (folder, keys) in [("locks/x", 120), ("m", 420)] {
         for number in 0..keys {
             run(&mut rig, &user, put(&format!("/a/{folder}/{number}"), &"v".repeat(180))).unwrap();
         }
@@ -166,10 +166,14 @@ fn each_byte_of_a_work_queue_counts_towards_its_limit() {
     assert_eq!(take(&mut rig), Err(Rejection::RequestTooLarge));
     write(&mut rig, 0..20, 0);
     assert_eq!(take(&mut rig), Err(Rejection::RequestTooLarge));
-    write(&mut rig, 20..150, 0);
+    write(&mut rig, 20..200, 0);
     assert_eq!(take(&mut rig), Ok(()));
     write(&mut rig, 0..150, 1000);
     assert_eq!(take(&mut rig), Err(Rejection::RequestTooLarge), "the same for a queue in memory");
+    write(&mut rig, 0..420, 0);
+    assert_eq!(take(&mut rig), Ok(()));
+    write(&mut rig, 420..430, 0);
+    assert_eq!(take(&mut rig), Err(Rejection::RequestTooLarge), "an empty message costs 1.5");
 }
 
 #[test]

@@ -178,10 +178,10 @@ fn a_queue_with_too_many_holds_is_refused_whether_or_not_it_is_in_memory() {
     for is_in_memory in [true, false] {
         let mut rig = Rig::in_memory();
         rig.ok(grant(1));
-        // The limit of tests is 640 times 512 bytes, and each key counts as 512 bytes beside its own.
-        rig.apply((0..316).flat_map(|number| ["m", "h"].map(|folder| put(&format!("{folder}/{number}"), "1"))));
+        // The limit of tests is 640 times 512 bytes, and a small key counts as 768 bytes.
+        rig.apply((0..213).flat_map(|number| ["m", "h"].map(|folder| put(&format!("{folder}/{number}"), "1"))));
         rig.ok(take());
-        rig.put("h/one more", &"1".repeat(600));
+        rig.put("h/one more", &"1".repeat(900));
         if !is_in_memory {
             rig.flush();
             rig.restart();

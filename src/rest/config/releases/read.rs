@@ -129,7 +129,7 @@ impl HeldRelease {
         let counted = async move {
             let memory = rest
                 .handle
-                .reserve_followed(caller.tenant(), set.namespace.as_str(), memory_of(&release))
+                .reserve_followed(caller, set.namespace.as_str().as_bytes(), memory_of(&release))
                 .map_err(Problem::of_read)?;
             Ok((release, memory))
         };

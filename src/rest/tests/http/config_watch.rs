@@ -199,7 +199,10 @@ async fn releases_and_events_count_as_followed_keys() {
     publish(client, "prod", json!({"a": "1"})).await;
     let mut events = watch(client, "", &[]).await;
     events.expect("snapshot").await;
-    let all = member.handle().reserve_followed("", "default", 1 << 30).expect("the user is below its limit");
+    let all = member
+        .handle()
+        .reserve_followed(&model::Identity::default(), b"default", 1 << 30)
+        .expect("the user is below its limit");
     client.get(SET).await.expect(200);
     client.get(&format!("{SET}/events")).await.expect(429);
     publish(client, "prod", json!({"a": "2"})).await;

@@ -272,7 +272,10 @@ async fn the_first_event_of_a_stream_counts_for_the_user() {
     let path = format!("{SHARDS}/events");
     forge_leader(&member, vec![b'v'; 100_000], Vec::new()).await;
     // The limit has room for the request, and the keys then exceed it.
-    let most = member.handle().reserve_followed("", "default", (256 << 20) - 50_000).expect("the first reservation");
+    let most = member
+        .handle()
+        .reserve_followed(&model::Identity::default(), b"default", (256 << 20) - 50_000)
+        .expect("the first reservation");
     member.client.get(&path).await.expect(429);
     drop(most);
     member.client.events(Method::GET, &path, &[]).await.line().await;

@@ -130,7 +130,7 @@ async fn many_unsent_names_count_for_the_user() {
     let handle = member.handle();
     let mut events = follow(member.client, "kind=locks").await;
     events.expect("snapshot").await;
-    let _all = handle.reserve_followed("", "default", 1 << 30).expect("the first reservation");
+    let _all = handle.reserve_followed(&Identity::default(), b"default", 1 << 30).expect("the first reservation");
     let take = async |count: usize| {
         let key = |number| format!("/default/locks/{number:01000}/7").into();
         let success = (0..count).map(|number| Op::Put(PutRequest { key: key(number), ..PutRequest::default() }));

@@ -31,7 +31,8 @@ async fn until_gone(client: Client, session: &str) {
 async fn many_known_claims_count_for_the_user() {
     let member = Member::start().await;
     let (client, session) = (member.client, member.client.session().await);
-    let all = member.handle().reserve_followed("", "default", 1 << 30).expect("the first reservation");
+    let all =
+        member.handle().reserve_followed(&Identity::default(), b"default", 1 << 30).expect("the first reservation");
     let mut events = follow(client, &session).await;
     events.expect("session").await;
     // The last claim exceeds the memory that needs no reservation.
@@ -47,23 +48,32 @@ async fn many_known_claims_count_for_the_user() {
 }
 
 #[tokio::test]
-async fn a_claim_that_cannot_be_read_is_an_error_and_not_missing() {
+async fn a_claim_in_an_overlong_queue_is_unknown_and_the_stream_follows_the_others() {
     let member = Member::start().await;
-    let (client, session) = (member.client, member.client.session().await);
+    let client = member.client;
+    let (session, holder) = (open(client, r#"{"ttl":"600s"}"#).await, open(client, r#"{"ttl":"600s"}"#).await);
+    client.put(&format!("/v1/locks/long/claims/{holder}"), "").await.expect(201);
+    client.put(&format!("/v1/locks/long/claims/{session}"), KEEP).await.expect(202);
     let mut events = follow(client, &session).await;
     events.expect("session").await;
-    client.put(&format!("/v1/locks/long/claims/{session}"), "").await.expect(201);
-    events.expect("granted").await;
     // Each KiB of a key in the queue counts as another key.
     let handle = member.handle();
     for number in 0..200 {
-        let (key, value) = (format!("/default/locks/long/{number}").into(), vec![0; 1_400_000].into());
+        let (key, value) = (format!("/default/locks/long/x{number}").into(), vec![0; 1_400_000].into());
         handle.put(Identity::default(), PutRequest { key, value, ..PutRequest::default() }).await.expect("a put");
     }
-    for path in ["", "/events"] {
-        let status = client.get(&format!("/v1/sessions/{session}{path}")).await.status;
-        assert!([413, 429].contains(&status), "{path}: {status}");
-    }
+    let unknown = json!({"resource": "/v1/locks/long", "state": "unknown"});
+    assert_eq!(events.expect("unknown").await.data, unknown);
+    assert_eq!(client.get(&format!("/v1/sessions/{session}")).await.expect(200)["claims"], json!([unknown]));
+    assert_eq!(follow(client, &session).await.expect("session").await.data["claims"], json!([unknown]));
+    client.put(&format!("/v1/locks/short/claims/{session}"), "").await.expect(201);
+    assert_eq!(events.expect("granted").await.data["resource"], "/v1/locks/short");
+
+    let range = KeyRange::prefix("/default/locks/long/x".into());
+    handle.delete(Identity::default(), DeleteRequest { range, prev_kv: false }).await.expect("a delete");
+    assert_eq!(events.expect("queued").await.data["resource"], "/v1/locks/long");
+    client.delete(&format!("/v1/locks/long/claims/{holder}")).await.expect(204);
+    assert_eq!(events.expect("granted").await.data["resource"], "/v1/locks/long");
     member.stop().await;
 }
 

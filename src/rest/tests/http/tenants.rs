@@ -41,7 +41,7 @@ async fn each_tenant_pays_for_the_releases_that_it_holds() {
     let mut events = member.client.events(Method::GET, &format!("{set}/events"), &headers).await;
     events.expect("snapshot").await;
     let identity = handle.auth().identify(reader.token.strip_prefix("Bearer ")).await.expect("a user");
-    let all = handle.reserve_followed(identity.tenant(), "default", 1 << 30).expect("the first reservation");
+    let all = handle.reserve_followed(&identity, b"default", 1 << 30).expect("the first reservation");
     reader.call(Method::GET, set, "").await.expect(429);
     drop((all, handle));
     reader.call(Method::GET, set, "").await.expect(200);

@@ -174,7 +174,7 @@ async fn a_large_snapshot_counts_for_the_user() {
         member.handle().put(Identity::default(), put).await.expect("a put");
     }
     let watch = |key| format!("/v1/watch?prefix=/a/{key}");
-    let all = member.handle().reserve_followed("", "a", 1 << 30).expect("the first reservation");
+    let all = member.handle().reserve_followed(&Identity::default(), b"a", 1 << 30).expect("the first reservation");
     member.client.events(Method::GET, &watch("small"), &[]).await.expect("snapshot").await;
     member.client.get(&watch("large")).await.expect(429);
     drop(all);
