@@ -111,12 +111,12 @@ pub enum SessionOutcome {
         /// Its TTL in seconds.
         ttl: i64,
     },
-    /// A lease with that id exists; nothing was changed. After a lost reply it may be the session of this same request.
+    /// A lease with that id exists, or the record of a chosen id; nothing was changed. After a lost reply it may be the session of this same request.
     /// Compare its record to find out.
     Conflict {
         /// The id.
         lease: LeaseId,
-        /// TTL of the existing lease in seconds.
+        /// TTL of the existing lease in seconds, or else the requested one.
         ttl: i64,
     },
 }
@@ -156,6 +156,15 @@ impl OpenChosenSession {
     }
 
     pub(crate) fn apply<L: Ledger>(&self, ledger: &mut L) -> Result<SessionOutcome, L::Fault> {
+        let OpenSession { lease, ttl, record } = &self.open;
+        // Another client can have written the record before. The settings of a rewritten record would not count.
+        if let Some(record) = record
+            && ledger.lease_ttl(*lease).is_none()
+            && ledger.as_member(|ledger| ledger.get(&record.key))?.is_some()
+        {
+            ledger.permit_to_take_part(&record.key)?;
+            return Ok(SessionOutcome::Conflict { lease: *lease, ttl: *ttl });
+        }
         let outcome = self.open.apply(ledger)?;
         ledger.mark_as_chosen(self.open.lease);
         Ok(outcome)

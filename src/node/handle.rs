@@ -431,18 +431,19 @@ impl Handle {
         }
         let (Context { proposer, reader, .. }, is_root) = (self.context(), self.is_root(&identity));
         let mut keys = recipe.map_or(0, recipes::Command::draft_writes);
-        let mut has_garbage = request_size::scans_garbage(reader, &ranges, is_root);
+        let mut waits_for_store = request_size::scans_garbage(reader, &ranges, is_root);
         if !is_root {
             keys += request_size::unmeasured_work(&command);
             // The state machine scans no forbidden range.
             let indexed = recipe.into_iter().flat_map(recipes::Command::indexed_ranges);
             ranges.extend(indexed.filter(|range| self.auth().permit_read(&identity, range).is_ok()));
-            has_garbage |=
-                request_size::is_obstructed(reader, &ranges) || request_size::has_much_garbage(reader, &identity);
+            waits_for_store |= request_size::is_obstructed(reader, &ranges)
+                || request_size::has_much_garbage(reader, &identity)
+                || request_size::overloads_store(reader, &command);
         }
         let admitted = request_size::admit(reader, &command, || is_root);
         let work = match admitted.map(|size| size.saturating_add_unsigned(keys as u64)) {
-            Ok(work) if work < request_size::LONG && !has_garbage => work,
+            Ok(work) if work < request_size::LONG && !waits_for_store => work,
             // On the heap, so that the futures of all other writes stay small.
             admitted => return Box::pin(self.propose_large(identity, command, ranges, admitted.err())).await,
         };
@@ -476,9 +477,8 @@ impl Handle {
     ) -> Result<(Revision, Outcome), Error> {
         self.auth().permit_command(&identity, &command).await?;
         refusal.map_or(Ok(()), Err)?;
-        let Context { proposer, reader, .. } = self.context();
-        let store = (!self.is_root(&identity)).then(|| (reader.clone(), ranges));
-        in_own_task(Box::pin(Arc::clone(proposer).propose_long(identity, command, store))).await
+        let ranges = (!self.is_root(&identity)).then_some(ranges);
+        in_own_task(Box::pin(Arc::clone(&self.context().proposer).propose_long(identity, command, ranges))).await
     }
 
     /// Waits for the [turn](WokenWrites) of a write that a waiting request makes. Root needs no turn.

@@ -36,8 +36,8 @@ const WRITES_MAX: usize = 2;
 /// Maximum number of concurrent reads with large answers.
 const LARGE_READS_MAX: usize = 2;
 
-/// Bytes that wait for a flush after a long write. Short writes leave half as many at most.
-const UNFLUSHED_BYTES_MAX: usize = 32 * 1024 * 1024;
+/// Unflushed bytes above which long writes wait. Short writes leave about as many at most: they fill two memtables.
+const UNFLUSHED_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 /// Longest wait for the store between the ends of two large leases. Leases must end even if the store cannot flush.
 pub(crate) const STORE_WAIT_MAX: Duration = Duration::from_secs(3);
@@ -134,9 +134,14 @@ impl UserReads {
 /// The permit of a user's read. The thread of the read keeps it until the read has ended.
 pub(crate) type HeldPermit = Arc<Mutex<Option<LongRequestPermit>>>;
 
+/// Whether the store is flushing, and much data waits for the disk. Without a flush, a wait would not end: only the next write starts one.
+pub(crate) fn is_store_behind(reader: &Reader) -> bool {
+    reader.is_flushing() && reader.unflushed_bytes() > UNFLUSHED_BYTES_MAX
+}
+
 /// Waits until the store has flushed the earlier long writes. Otherwise, all writes would wait for the flush.
 pub(crate) async fn wait_for_store(reader: &Reader) {
-    while reader.unflushed_bytes() > UNFLUSHED_BYTES_MAX {
+    while is_store_behind(reader) {
         tokio::time::sleep(CHECK_INTERVAL).await;
     }
 }
@@ -147,7 +152,7 @@ pub(crate) async fn wait_for_merge(reader: &Reader, identity: &Identity, ranges:
     let needs_merge = || {
         is_obstructed(reader, ranges) || (reader.garbage() >= GARBAGE_MAX && meets_garbage(reader, identity, ranges))
     };
-    while needs_merge() || reader.unflushed_bytes() > UNFLUSHED_BYTES_MAX {
+    while needs_merge() || is_store_behind(reader) {
         if is_obstructed(reader, ranges) {
             // A running merge must not start the next one.
             wanted.notify_waiters();
@@ -315,6 +320,32 @@ mod tests {
         let next = timeout(Duration::from_secs(60), handle.context().proposer.long_writes.acquire("")).await;
         drop(next.expect("a write that nobody polls keeps no turn"));
         assert_eq!(long.await.unwrap().deleted, 4);
+        drop(handle);
+        node.stop().await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn a_small_request_that_replaces_large_values_waits_for_a_turn() {
+        let directory = tempfile::tempdir().unwrap();
+        let node = testing::start(directory.path().join("a")).await;
+        let handle = node.handle();
+        let eve = testing::enable_auth(&handle).await;
+        let put = |key: usize, bytes| PutRequest {
+            key: format!("/eve/{key}").into(),
+            value: vec![0; bytes].into(),
+            ..PutRequest::default()
+        };
+        for key in 0..5 {
+            handle.put(eve.clone(), put(key, 1_000_000)).await.unwrap();
+        }
+        let replace = TxnRequest { success: (0..5).map(|key| Op::Put(put(key, 0))).collect(), ..TxnRequest::default() };
+        let turn = handle.context().proposer.long_writes.acquire(eve.tenant()).await.unwrap();
+        let mut large = Box::pin(handle.txn(eve.clone(), replace));
+        assert!((&mut large).now_or_never().is_none());
+        // Otherwise, the transaction would be applied before this write.
+        let later = handle.put(eve, put(5, 0)).await.unwrap().revision;
+        drop(turn);
+        assert!(large.await.unwrap().revision > later);
         drop(handle);
         node.stop().await.unwrap();
     }

@@ -20,6 +20,7 @@ use crate::metrics::Metrics;
 /// Proposes commands on behalf of this member and its clients.
 pub(crate) struct Proposer {
     consensus: consensus::Handle,
+    reader: Reader,
     ids: IdSource,
     clock: WallClock,
     metrics: Arc<Metrics>,
@@ -34,13 +35,14 @@ impl Proposer {
     pub(crate) fn new(
         config: &Config,
         consensus: consensus::Handle,
+        reader: Reader,
         ids: IdSource,
         clock: WallClock,
         metrics: Arc<Metrics>,
     ) -> Self {
         let (request_bytes_max, request_timeout) = (config.request_bytes_max, config.request_timeout());
         let (long_writes, merge_wanted) = (LongRequests::writes(), Notify::new());
-        Self { consensus, ids, clock, metrics, long_writes, merge_wanted, request_bytes_max, request_timeout }
+        Self { consensus, reader, ids, clock, metrics, long_writes, merge_wanted, request_bytes_max, request_timeout }
     }
 
     pub(crate) fn ids(&self) -> &IdSource {
@@ -117,7 +119,9 @@ impl Proposer {
             answer => return answer,
         }
         let command = Proposal::decode(payload).expect("the state machine has decoded it").command;
-        in_own_task(Box::pin(Arc::clone(self).propose_long(identity, command, None))).await
+        // Only root has no places.
+        let ranges = places.is_some().then(Vec::new);
+        in_own_task(Box::pin(Arc::clone(self).propose_long(identity, command, ranges))).await
     }
 
     async fn commit(
@@ -130,7 +134,7 @@ impl Proposer {
         Ok((committed.reply.revision, committed.reply.result?))
     }
 
-    /// Proposes a long write when it is the turn of its user, and when `store`, if given, is ready for a scan of its ranges. It waits for a
+    /// Proposes a long write when it is the turn of its user, and when the store is ready for a scan of `ranges`, if given. It waits for a
     /// shared permit, so it needs [its own task](consensus::in_own_task).
     ///
     /// # Errors
@@ -140,12 +144,12 @@ impl Proposer {
         self: Arc<Self>,
         identity: Identity,
         command: Command,
-        store: Option<(Reader, Vec<KeyRange>)>,
+        ranges: Option<Vec<KeyRange>>,
     ) -> Result<(Revision, Outcome), Error> {
         let turn = async {
             let merged = || async {
-                if let Some((reader, ranges)) = &store {
-                    wait_for_merge(reader, &identity, ranges, &self.merge_wanted).await;
+                if let Some(ranges) = &ranges {
+                    wait_for_merge(&self.reader, &identity, ranges, &self.merge_wanted).await;
                 }
             };
             let turn = self.long_writes.acquire_after(identity.tenant(), merged()).await;

@@ -11,6 +11,7 @@ use model::{
 use state::{DataSize, Reader};
 
 use crate::error::Error;
+use crate::long_requests::is_store_behind;
 
 /// Size from which a write is long: about a millisecond.
 pub(crate) const LONG: i64 = if cfg!(test) { 3 } else { 1_000 };
@@ -164,13 +165,24 @@ const PLACE_KEYS: u64 = 16;
 
 /// The number of its user's [places](USER_PLACES) that a write with this `work` takes.
 pub(crate) fn places(command: &Command, work: i64) -> u32 {
-    let bytes = match command {
-        Command::Guarded { command, .. } => return places(command, work),
+    let places = 1 + bytes_of(command) / PLACE_BYTES + work.unsigned_abs() / PLACE_KEYS;
+    u32::try_from(places).map_or(USER_PLACES, |places| places.min(USER_PLACES))
+}
+
+/// Size in bytes from which a write of a user other than root waits while the store is behind with its flushes.
+const LARGE_WRITE_BYTES: u64 = 128 * 1024;
+
+/// Whether a write is large, and the store still has to flush much data. More such writes would fill the memtable, and all writes would wait.
+pub(crate) fn overloads_store(reader: &Reader, command: &Command) -> bool {
+    bytes_of(command) >= LARGE_WRITE_BYTES && is_store_behind(reader)
+}
+
+fn bytes_of(command: &Command) -> u64 {
+    match command {
+        Command::Guarded { command, .. } => bytes_of(command),
         Command::Recipe(encoded) => encoded.len() as u64,
         other => other.cost(),
-    };
-    let places = 1 + bytes / PLACE_BYTES + work.unsigned_abs() / PLACE_KEYS;
-    u32::try_from(places).map_or(USER_PLACES, |places| places.min(USER_PLACES))
+    }
 }
 
 /// Size of the end of a lease. The end of a small lease is larger if it chooses among many candidates or claims.

@@ -238,8 +238,7 @@ impl Memtable {
             let is_run = places.len() >= RUN_EVENTS_MIN;
             for at in places.clone() {
                 let event = &change.events[at];
-                let previous = event.previous.as_ref().map_or(0, |previous| previous.value.len());
-                bytes += EVENT_BYTES + event.kv.key.len() + event.kv.value.len() + previous;
+                bytes += memory_of_event(event);
                 if !is_run {
                     self.newest.insert(event.kv.key.clone(), EventRef::new(Arc::clone(&change.events), at));
                     lot += 1;
@@ -351,6 +350,12 @@ impl Memtable {
     pub(crate) fn metadata(&self) -> &FlushMetadata {
         self.metadata.get().expect("only a frozen memtable is flushed")
     }
+}
+
+/// The memory that an event keeps alive in a memtable, in bytes.
+pub(crate) fn memory_of_event(event: &Event) -> usize {
+    let previous = event.previous.as_ref().map_or(0, |previous| previous.value.len());
+    EVENT_BYTES + event.kv.key.len() + event.kv.value.len() + previous
 }
 
 #[cfg(test)]

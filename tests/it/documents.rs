@@ -396,6 +396,11 @@ const BOUNDS: &[(&str, &str, &[&str])] = &[
             "ENTRY_SIZE_MIN: usize = BYTES_OF_A_KEY * 3 / 2;",
         ],
     ),
+    (
+        "data that the member has not yet flushed to its store | 16 MiB",
+        "src/node/long_requests.rs",
+        &["MAX: usize = 16 * 1024 * 1024;"],
+    ),
     ("memory for the indexes of all queues | 1 GiB", "src/state/apply/prefix_map.rs", &["else { 1 << 30 };"]),
     (
         "what one operation of `/v1` reads to change something | 500,000 keys, counted in the same way. If its user is not root: 250,000",

@@ -169,7 +169,8 @@ impl Node {
         // The log was applied again, with tokens that may have expired since.
         simple_tokens.forget();
         let ids = IdSource::new(identity.member, wall_clock(), consensus::secret());
-        let proposer = Arc::new(Proposer::new(&config, consensus.clone(), ids, wall_clock, Arc::clone(&metrics)));
+        let proposer =
+            Arc::new(Proposer::new(&config, consensus.clone(), reader.clone(), ids, wall_clock, Arc::clone(&metrics)));
         let context = Context { identity, execution, consensus, proposer, reader, metrics };
         let (stop, stopping) = latest::channel(false);
         let mut tasks = Tasks::new(stopping.clone());

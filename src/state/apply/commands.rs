@@ -26,9 +26,14 @@ use crate::facts::lease::refuse_forgery;
 use crate::facts::permission::{Caller, permit};
 use crate::facts::{cluster_note, downgrade};
 use crate::layers::ReadView;
+use crate::memtable::memory_of_event;
 use crate::read::key_counts;
 use crate::read::scan::Merge;
 use crate::{DataSize, Fault, Machine, ReadError, Tenant};
+
+/// Maximum memory of the events of a write without a [turn](Proposal::has_turn), for users other than root. A small request can replace many large
+/// values, and the next flush writes them all as history.
+const SHORT_WRITE_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 /// Maximum TTL of a lease in seconds (etcd's figure). The edge checks it too; this check covers every entry.
 const LEASE_TTL_MAX: i64 = 9_000_000_000;
@@ -243,6 +248,10 @@ impl Machine {
             leases.permit_verbatim(&written.events, &written.ended, identity, rights, &budget)?;
             leases.permit_spanning(&written.events, identity, rights)?;
             written.granted.iter().try_for_each(|granted| leases.admit_lease(&granted.owner))?;
+            let is_large = || written.events.iter().map(memory_of_event).sum::<usize>() > SHORT_WRITE_BYTES_MAX;
+            if !group.has_turn && !identity.is_cluster() && is_large() {
+                return Err(Rejection::NeedsTurn.into());
+            }
         }
         Ok((outcome, written))
     }

@@ -36,6 +36,9 @@ use crate::storage::Storage;
 use crate::storage::place::StorePlace;
 use crate::{Fault, Reader};
 
+/// Maximum factor by which the limit of a memtable [rises](Machine::is_full) during a flush.
+const RAISED_LIMIT_FACTOR_MAX: usize = 8;
+
 /// Settings of the machine. They affect no outcome, so members may differ.
 #[derive(Clone, Copy, Debug)]
 pub struct Options {
@@ -271,11 +274,15 @@ impl Machine {
     }
 
     /// Whether the memtable has reached its limit. During a flush: wait for the flush before applying more.
+    ///
+    /// One command can fill a memtable many times, and its flush then takes seconds. So the limit rises during the flush of a large memtable. It
+    /// stays below the size of that memtable, so later memtables shrink again.
     #[must_use]
     pub fn is_full(&self) -> bool {
-        let memtable = self.shared.layers.load().active.bytes();
-        memtable + self.shared.leases.read().unflushed_bytes() + self.facts.unflushed_bytes()
-            >= self.options.flush_bytes
+        let (layers, flush_bytes) = (self.shared.layers.load(), self.options.flush_bytes);
+        let flushing = layers.frozen.as_ref().map_or(0, |frozen| frozen.bytes());
+        layers.active.bytes() + self.shared.leases.read().unflushed_bytes() + self.facts.unflushed_bytes()
+            >= (flushing - flushing / 4).clamp(flush_bytes, RAISED_LIMIT_FACTOR_MAX.saturating_mul(flush_bytes))
     }
 
     /// A flush, if the memtable has reached its limit and no earlier flush is unfinished.

@@ -162,6 +162,20 @@ fn memory_is_bounded_by_flushes() {
 }
 
 #[test]
+fn the_flush_of_a_large_memtable_leaves_more_room_for_the_next() {
+    let mut rig = Rig::in_memory();
+    let fill = |rig: &mut Rig| {
+        let is_written =
+            |number: &usize| !rig.machine().is_full() && rig.put(&format!("{number:04}"), &"x".repeat(100)).get() > 0;
+        (0..10_000).take_while(is_written).count()
+    };
+    let usual = fill(&mut rig);
+    rig.put("large", &"x".repeat(100 * rig.reader().unflushed_bytes()));
+    let _running = rig.machine().take_flush().unwrap();
+    assert!((2 * usual..=8 * usual).contains(&fill(&mut rig)));
+}
+
+#[test]
 fn cleanup_goes_on_after_a_crash_where_it_stopped() {
     for mut rig in Rig::both() {
         rig.apply((0..1_000).map(|_| put("hot", "x")));

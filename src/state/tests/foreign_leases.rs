@@ -421,3 +421,14 @@ fn metadata_and_notices_in_the_namespace_of_etcds_prefixes_need_the_rights_to_th
         run(&mut rig, &owner, write).unwrap();
     }
 }
+
+#[test]
+fn a_planted_record_blocks_its_id_instead_of_voiding_the_settings() {
+    let (mut rig, user) = (secured(), subject("u", &READ_WRITE, "/a/"));
+    let open = Command::Recipe(recipes::Command::from(recipes::OpenChosenSession { open: session("a", 1) }).encode());
+    for (before, is_opened) in [(put("/a/_sessions/1", "{}"), false), (delete("/a/_sessions/1", ""), true)] {
+        run(&mut rig, &user, before).unwrap();
+        run(&mut rig, &user, open.clone()).unwrap();
+        assert_eq!(rig.reader().has_lease(LeaseId::new(1)), is_opened);
+    }
+}
