@@ -164,8 +164,10 @@ async fn the_shared_followers_of_two_tenants_without_a_namespace_have_separate_l
     for prefix in ["a-", "b-"] {
         let grant = Grant::new(vec![(RightSet::of(&[Right::Read]), prefix.into())]).unwrap();
         let tenant = Identity::of_subject(prefix.to_owned(), grant.of_tenant("issuer", prefix).into());
-        let put = PutRequest { key: prefix.into(), value: vec![0; 1_100_000].into(), ..Default::default() };
-        handle.put(Identity::default(), put).await.unwrap();
+        for number in 0..22 {
+            let (key, value) = (format!("{prefix}{number}").into(), vec![0; 50_000].into());
+            handle.put(Identity::default(), PutRequest { key, value, ..PutRequest::default() }).await.unwrap();
+        }
         let follower = handle.follow_keys(&tenant, KeyRange::prefix(prefix.into())).await.unwrap();
         followers.push(follower.for_member().unwrap());
     }
