@@ -22,7 +22,7 @@ use std::iter::once;
 use std::time::Duration;
 
 use bytes::Bytes;
-use model::{Identity, KeyRange, KeyValue, LeaseId, RangeRequest, Rejection, Right, Rights};
+use model::{Identity, KeyRange, KeyValue, LeaseId, RangeRequest, Rejection, Revision, Right, Rights};
 use recipes::{ClaimRecord, ClaimStatus, Claimed, GiveUp, GiveUpExtent, contender_key};
 use tokio::time::Instant;
 
@@ -95,6 +95,15 @@ impl Locks<'_> {
             Claimable::Ranked { prefix } => self.handle.elections().candidacy(identity, prefix, lease).await,
             _ => Ok(self.look_at_claim(identity, thing, lease, NotifyOn::Decision).await?.map(|(claim, _)| claim)),
         }
+    }
+
+    /// The fencing token that a claim has while it holds, by the local state. It works for lines of any length. A candidacy in a priority
+    /// election has none, because it gets its token when it leads.
+    pub async fn token_of(self, identity: &Identity, thing: &Claimable, lease: LeaseId) -> Option<Revision> {
+        if matches!(thing, Claimable::Ranked { .. }) {
+            return None;
+        }
+        Some(self.read_claim(identity, thing, lease).await.ok()??.token)
     }
 
     /// Waits until the claim of a session is decided, at most for `wait`, and returns the claim. If the client sends the number of claims that were
@@ -233,6 +242,18 @@ impl Locks<'_> {
         lease: LeaseId,
         notify_on: NotifyOn,
     ) -> Result<Option<(Claim, ClaimWatch)>, Error> {
+        let Some(mut claim) = self.read_claim(identity, thing, lease).await? else { return Ok(None) };
+        let watched = self.watch_claim(identity, &claim, notify_on).await?;
+        let Some(status) = *watched.state.borrow() else { return Ok(None) };
+        claim.status = status;
+        if !claim.is_held() {
+            claim.holder = self.first_in_line(identity, &watched).await?;
+        }
+        Ok(Some((claim, watched)))
+    }
+
+    /// Reads the keys of a claim, but not its lines. So the status of the result is not valid.
+    async fn read_claim(self, identity: &Identity, thing: &Claimable, lease: LeaseId) -> Result<Option<Claim>, Error> {
         let record_key = thing.record_key(lease);
         let here =
             |key: &Bytes| RangeRequest { serializable: true, ..RangeRequest::new(KeyRange::Single(key.clone())) };
@@ -257,14 +278,7 @@ impl Locks<'_> {
         }
         // A claim's key names its session. The lease that the key is attached to can be another one.
         let claimed = Claimed { key, token, lease, value: record.value, status: ClaimStatus::Granted, holder: None };
-        let mut claim = Claim::new(record_key, places, claimed, read.revision);
-        let watched = self.watch_claim(identity, &claim, notify_on).await?;
-        let Some(status) = *watched.state.borrow() else { return Ok(None) };
-        claim.status = status;
-        if !claim.is_held() {
-            claim.holder = self.first_in_line(identity, &watched).await?;
-        }
-        Ok(Some((claim, watched)))
+        Ok(Some(Claim::new(record_key, places, claimed, read.revision)))
     }
 
     /// Returns the first claim of the line in which a claim waits.

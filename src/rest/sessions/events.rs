@@ -38,7 +38,7 @@ use crate::request::call::Call;
 use crate::request::caller::Caller;
 use crate::request::path::SessionPath;
 use crate::request::resource::Resource;
-use crate::sessions::claims::{CLAIMS_MAX, SessionClaim, claimed_resources, is_limit};
+use crate::sessions::claims::{CLAIMS_MAX, SessionClaim, SessionClaimState, claimed_resources, is_limit};
 use crate::sessions::notice::{Notice, NoticeKind};
 use crate::sessions::record::Lifetime;
 use crate::sessions::{Session, SessionState, find_record, not_found};
@@ -56,7 +56,7 @@ pub(crate) struct LostClaim {
     /// Path of the lock or the election.
     #[schema(examples("/v1/locks/nightly"))]
     pub(crate) resource: String,
-    /// Its fencing token, which is stale now; absent unless the last state of the claim was `held`.
+    /// Its fencing token, which is stale now; absent if the claim waited. A claim in the state `unknown` may have held, so it has a token.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) token: Option<i64>,
     /// Reason of the loss.
@@ -215,7 +215,7 @@ impl Drop for SessionEvents {
 /// A claim whose state the client has.
 struct KnownClaim {
     claim: SessionClaim,
-    /// Token of the claim, even while it waits.
+    /// Token of the claim, even while it waits. Zero if the member could not read it.
     token: Revision,
     /// Its record and its places, if the record is a separate key. The claim needs all of them, and they can lie outside the resource's prefix.
     keys: Vec<Bytes>,
@@ -362,7 +362,7 @@ impl SessionEvents {
     fn end(&mut self) {
         self.stop();
         for known in std::mem::take(&mut self.claims).into_values() {
-            self.push_lost(known.claim, LossReason::SessionEnded, None);
+            self.push_lost(known, LossReason::SessionEnded, None);
         }
         self.frames.push_back(Frame::event("ended", &SessionEnded { session: self.id.to_string() }));
     }
@@ -427,7 +427,7 @@ impl SessionEvents {
                 (known, Ok(Some(claim))) => self.update_claim(resource, known, claim),
                 (Some(known), Ok(None)) => self.remove_claim(known).await,
                 (None, Ok(None) | Err(node::Error::Rejected(Rejection::PermissionDenied))) => {}
-                (known, Err(error)) if is_limit(&error) => self.mark_as_unknown(&resource, known),
+                (known, Err(error)) if is_limit(&error) => self.mark_as_unknown(&resource, known).await,
                 (_, Err(error)) => {
                     self.stop();
                     return Err(error);
@@ -461,12 +461,14 @@ impl SessionEvents {
     }
 
     /// Sends the state `unknown`, unless the client has it.
-    fn mark_as_unknown(&mut self, resource: &Resource, known: Option<KnownClaim>) {
+    async fn mark_as_unknown(&mut self, resource: &Resource, known: Option<KnownClaim>) {
         let claim = SessionClaim::unknown(resource);
         if known.as_ref().is_none_or(|known| known.claim != claim) {
             self.frames.push_back(Frame::event("unknown", &claim));
         }
         let (token, keys) = known.map_or((Revision::ZERO, Vec::new()), |known| (known.token, known.keys));
+        let present = self.rest.handle.locks().token_of(&self.caller, &resource.claimable(), self.id.lease()).await;
+        let token = present.unwrap_or(token);
         self.claims.insert(resource.url(), KnownClaim { claim, token, keys, is_unfollowed: true });
         self.retry_later(resource);
     }
@@ -486,11 +488,13 @@ impl SessionEvents {
             Some(notice) if known.is_broken_by(&notice) => (LossReason::Broken, notice.reason),
             Some(_) | None => (LossReason::Released, None),
         };
-        self.push_lost(known.claim, reason, detail);
+        self.push_lost(known, reason, detail);
     }
 
-    fn push_lost(&mut self, claim: SessionClaim, reason: LossReason, detail: Option<String>) {
-        let SessionClaim { resource, token, .. } = claim;
+    fn push_lost(&mut self, known: KnownClaim, reason: LossReason, detail: Option<String>) {
+        let SessionClaim { resource, state, .. } = known.claim;
+        // Clients find the lost holder by its token.
+        let token = (state != SessionClaimState::Queued && known.token != Revision::ZERO).then(|| known.token.get());
         self.frames.push_back(Frame::event("lost", &LostClaim { resource, token, reason, detail }));
     }
 }

@@ -52,7 +52,9 @@ async fn a_claim_in_an_overlong_queue_is_unknown_and_the_stream_follows_the_othe
     let member = Member::start().await;
     let client = member.client;
     let (session, holder) = (open(client, r#"{"ttl":"600s"}"#).await, open(client, r#"{"ttl":"600s"}"#).await);
-    client.put(&format!("/v1/locks/long/claims/{holder}"), "").await.expect(201);
+    let held = client.put(&format!("/v1/locks/long/claims/{holder}"), "").await.expect(201);
+    let second = open(client, r#"{"ttl":"600s"}"#).await;
+    client.put(&format!("/v1/locks/long/claims/{second}"), KEEP).await.expect(202);
     client.put(&format!("/v1/locks/long/claims/{session}"), KEEP).await.expect(202);
     let mut events = follow(client, &session).await;
     events.expect("session").await;
@@ -65,14 +67,18 @@ async fn a_claim_in_an_overlong_queue_is_unknown_and_the_stream_follows_the_othe
     let unknown = json!({"resource": "/v1/locks/long", "state": "unknown"});
     assert_eq!(events.expect("unknown").await.data, unknown);
     assert_eq!(client.get(&format!("/v1/sessions/{session}")).await.expect(200)["claims"], json!([unknown]));
-    assert_eq!(follow(client, &session).await.expect("session").await.data["claims"], json!([unknown]));
+    let mut of_holder = follow(client, &holder).await;
+    assert_eq!(of_holder.expect("session").await.data["claims"], json!([unknown]));
+    let range = KeyRange::Single(format!("/default/locks/long/{holder}").into());
+    handle.delete(Identity::default(), DeleteRequest { range, prev_kv: false }).await.expect("a delete");
+    assert_eq!(of_holder.expect("lost").await.data["token"], held["token"]);
     client.put(&format!("/v1/locks/short/claims/{session}"), "").await.expect(201);
     assert_eq!(events.expect("granted").await.data["resource"], "/v1/locks/short");
 
     let range = KeyRange::prefix("/default/locks/long/x".into());
     handle.delete(Identity::default(), DeleteRequest { range, prev_kv: false }).await.expect("a delete");
     assert_eq!(events.expect("queued").await.data["resource"], "/v1/locks/long");
-    client.delete(&format!("/v1/locks/long/claims/{holder}")).await.expect(204);
+    client.delete(&format!("/v1/locks/long/claims/{second}")).await.expect(204);
     assert_eq!(events.expect("granted").await.data["resource"], "/v1/locks/long");
     member.stop().await;
 }
