@@ -243,16 +243,16 @@ impl Routes {
         Pending::Http(match apis {
             ServedApis::Everything | ServedApis::Http => {
                 let mut http = self.http.clone();
-                if unread_body::matters(&request) {
+                if http_body::Body::is_end_stream(request.body()) {
+                    Box::pin(http.call(request.map(|body| request_memory.counted(body))))
+                } else {
                     let (request, rest) = unread_body::watched(request);
                     let request = request.map(|body| request_memory.counted(body));
                     Box::pin(async move {
-                        let response = http.call(request).await;
-                        rest.read().await;
-                        response
+                        let mut response = http.call(request).await?;
+                        rest.read(response.headers_mut()).await;
+                        Ok(response)
                     })
-                } else {
-                    Box::pin(http.call(request.map(|body| request_memory.counted(body))))
                 }
             }
             ServedApis::Monitoring => Box::pin(self.monitoring.clone().call(request)),

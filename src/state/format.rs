@@ -190,17 +190,21 @@ pub(crate) struct LeaseRecord<'a> {
     /// The key with which it ends; empty if there is none.
     pub(crate) key: &'a [u8],
     pub(crate) owner: &'a str,
+    /// The client towards whose limit it counts; empty for the owner.
+    pub(crate) charged_to: &'a str,
     pub(crate) is_chosen: bool,
 }
 
 impl LeaseRecord<'_> {
     pub(crate) fn encode(self) -> Bytes {
-        let mut out = BytesMut::with_capacity(21 + self.key.len() + self.owner.len());
+        let mut out = BytesMut::with_capacity(22 + self.key.len() + self.charged_to.len() + self.owner.len());
         out.put_i64(self.ttl);
         out.put_i64(self.remaining);
         out.put_u8(self.is_chosen.into());
-        put_varint(&mut out, self.key.len() as u64);
-        out.put_slice(self.key);
+        for field in [self.key, self.charged_to.as_bytes()] {
+            put_varint(&mut out, field.len() as u64);
+            out.put_slice(field);
+        }
         out.put_slice(self.owner.as_bytes());
         out.freeze()
     }
@@ -209,11 +213,14 @@ impl LeaseRecord<'_> {
 pub(crate) fn decode_lease<'a>(key: &[u8], record: &'a [u8]) -> Result<(LeaseId, LeaseRecord<'a>), Fault> {
     const DAMAGED: Fault = Fault::Damaged("lease");
     let (mut numbers, mut rest) = record.split_at_checked(17).filter(|_| key.len() == 9).ok_or(DAMAGED)?;
-    let length = usize::try_from(get_varint(&mut rest)?).map_err(|_| DAMAGED)?;
-    let (own_key, owner) = rest.split_at_checked(length).ok_or(DAMAGED)?;
-    let owner = std::str::from_utf8(owner).map_err(|_| DAMAGED)?;
+    let mut field = || {
+        let length = usize::try_from(get_varint(&mut rest)?).map_err(|_| DAMAGED)?;
+        rest.split_off(..length).ok_or(DAMAGED)
+    };
+    let text = |field| std::str::from_utf8(field).map_err(|_| DAMAGED);
+    let (own_key, charged_to) = (field()?, text(field()?)?);
     let (ttl, remaining, is_chosen) = (numbers.get_i64(), numbers.get_i64(), numbers.get_u8() != 0);
-    let record = LeaseRecord { ttl, remaining, key: own_key, owner, is_chosen };
+    let record = LeaseRecord { ttl, remaining, key: own_key, owner: text(rest)?, charged_to, is_chosen };
     Ok((LeaseId::new((&key[1..]).get_i64()), record))
 }
 

@@ -86,8 +86,8 @@ fn records_survive_a_round_trip() {
     let cursor = Cursor { next: position, floor: Revision::new(9) };
     assert_eq!(Cursor::decode(&cursor.encode()).unwrap(), cursor);
     assert_eq!(decode_log_key(&log_key(position)).unwrap(), position);
-    for (key, owner) in [(&b""[..], ""), (&b"lk/7"[..], "https://issuer#subject")] {
-        let record = LeaseRecord { ttl: 1, remaining: 2, key, owner, is_chosen: !owner.is_empty() };
+    for (key, owner, charged_to) in [(&b""[..], "", ""), (&b"lk/7"[..], "https://issuer#subject", "user")] {
+        let record = LeaseRecord { ttl: 1, remaining: 2, key, owner, charged_to, is_chosen: !owner.is_empty() };
         assert_eq!(decode_lease(&lease_key(LeaseId::new(7)), &record.encode()).unwrap(), (LeaseId::new(7), record));
     }
 }

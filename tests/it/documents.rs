@@ -244,7 +244,7 @@ const BOUNDS: &[(&str, &str, &[&str])] = &[
     ),
     (
         "leases of one user, or of one subject of access tokens | 200,000",
-        "src/state/facts/lease/mod.rs",
+        "src/state/facts/lease/charges.rs",
         &["USER_LEASES_MAX: usize = if cfg!(test) { 200 } else { 200_000 };"],
     ),
     (
@@ -393,7 +393,8 @@ const BOUNDS: &[(&str, &str, &[&str])] = &[
         "src/state/apply/available_messages.rs",
         &[
             "QUEUE_COST_MAX: usize = COMMAND_COST_MAX - COMMAND_COST_MAX / 5;",
-            "ENTRY_SIZE_MIN: usize = BYTES_OF_A_KEY * 3 / 2;",
+            "KEY_BYTE_SIZE: usize = 4;",
+            "KEY_BYTES: (usize, usize) = (64, 255);",
         ],
     ),
     (

@@ -1,6 +1,6 @@
 //! The part of a request's body that its handler has not read. HTTP/2 allows an answer before the end of the request.
-//! But curl 7.88 and other clients treat that as a stream error, and lose the answer. So the server reads a small rest
-//! first.
+//! But curl 7.88 and other clients treat that as a stream error, and lose the answer. With HTTP/1.1, an unread rest ends the
+//! connection, and the client's next request fails. So the server reads a small rest first.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -9,7 +9,8 @@ use std::time::Duration;
 
 use axum::BoxError;
 use bytes::Bytes;
-use http::{Request, Version};
+use http::header::{CONNECTION, EXPECT};
+use http::{HeaderMap, HeaderValue, Request, Version};
 use http_body::{Body, Frame, SizeHint};
 use http_body_util::BodyExt;
 use parking_lot::Mutex;
@@ -28,40 +29,44 @@ pub(crate) struct Watched {
 }
 
 /// The place for the unread rest of a body.
-#[derive(Clone, Default)]
-pub(crate) struct Rest(Arc<Mutex<Option<RequestBody>>>);
-
-/// Whether the client could lose the answer to this request.
-pub(crate) fn matters(request: &Request<RequestBody>) -> bool {
-    request.version() == Version::HTTP_2 && !request.body().is_end_stream()
+#[derive(Clone)]
+pub(crate) struct Rest {
+    body: Arc<Mutex<Option<RequestBody>>>,
+    is_http1: bool,
+    /// Whether a read would ask the client to send the body (`Expect: 100-continue`).
+    is_withheld: bool,
 }
 
 /// Makes the body of a request pass on its rest.
 pub(crate) fn watched(request: Request<RequestBody>) -> (Request<Watched>, Rest) {
-    let rest = Rest::default();
+    let is_http1 = request.version() < Version::HTTP_2;
+    let rest = Rest { body: Arc::default(), is_http1, is_withheld: is_http1 && request.headers().contains_key(EXPECT) };
     (request.map(|body| Watched { body: Some(body), rest: rest.clone() }), rest)
 }
 
 impl Rest {
-    /// Reads the rest if it is small.
-    pub(crate) async fn read(self) {
-        let Some(mut body) = self.0.lock().take() else { return };
-        let reading = async {
+    /// Reads the rest if it is small. Otherwise, announces the end of an HTTP/1.1 connection in the headers of the `answer`.
+    pub(crate) async fn read(self, answer: &mut HeaderMap) {
+        let Some(mut body) = self.body.lock().take() else { return };
+        let reaches_end = async {
             let mut bytes = 0;
-            while bytes < BYTES_MAX
-                && let Some(Ok(frame)) = body.frame().await
-            {
-                bytes += frame.data_ref().map_or(0, Bytes::len);
+            while bytes < BYTES_MAX && !self.is_withheld {
+                match body.frame().await {
+                    Some(Ok(frame)) => bytes += frame.data_ref().map_or(0, Bytes::len),
+                    end => return end.is_none(),
+                }
             }
+            false
         };
-        // Sends the answer in any case.
-        let _ = timeout(WAIT_MAX, reading).await;
+        if timeout(WAIT_MAX, reaches_end).await != Ok(true) && self.is_http1 {
+            answer.insert(CONNECTION, HeaderValue::from_static("close"));
+        }
     }
 }
 
 impl Drop for Watched {
     fn drop(&mut self) {
-        *self.rest.0.lock() = self.body.take().filter(|body| !body.is_end_stream());
+        *self.rest.body.lock() = self.body.take().filter(|body| !body.is_end_stream());
     }
 }
 

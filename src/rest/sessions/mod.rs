@@ -87,7 +87,7 @@ pub(crate) struct SessionState {
 #[serde(deny_unknown_fields)]
 #[schema(example = json!({}))]
 pub(crate) struct KeepaliveRequest {
-    /// New TTL, within the bounds for a new session. Without it the TTL stays as it is.
+    /// New TTL, within the bounds for a new session. Without it the TTL stays as it is. Only the owner of the session and root can change it.
     pub(crate) ttl: Option<Span>,
 }
 

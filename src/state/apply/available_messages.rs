@@ -26,8 +26,12 @@ const INDEXES_MAX: usize = 4_096;
 /// All writes wait while the members read them for the first consumer. The rest of the budget is enough to take a message.
 pub(super) const QUEUE_COST_MAX: usize = COMMAND_COST_MAX - COMMAND_COST_MAX / 5;
 
-/// Minimum [size](size_of_entry) of a message or a hold. A queue can have one hold for each message that clients send, but not many more keys.
-const ENTRY_SIZE_MIN: usize = BYTES_OF_A_KEY * 3 / 2;
+/// Minimum [size](size_of_entry) of each byte of a key. The scan compares the key often, and the index copies it twice.
+const KEY_BYTE_SIZE: usize = 4;
+
+/// Bounds of the length of a key for that minimum. With short keys, a queue can have one hold for each message that clients send, but not many more
+/// keys. With long keys, all messages that clients send still fit.
+const KEY_BYTES: (usize, usize) = (64, 255);
 
 /// The indexes of all queues.
 #[derive(Debug)]
@@ -254,7 +258,7 @@ impl Index {
 
 /// The cost of reading a message or a hold, in bytes. It is not rounded, because all keys of a queue can be just below a step.
 fn size_of_entry(kv: &KeyValue) -> usize {
-    (BYTES_OF_A_KEY + counted_bytes(kv)).max(ENTRY_SIZE_MIN)
+    BYTES_OF_A_KEY + counted_bytes(kv).max(KEY_BYTE_SIZE * kv.key.len().clamp(KEY_BYTES.0, KEY_BYTES.1))
 }
 
 /// Estimates the memory of a message or a hold in bytes. An index has up to two copies of its name.
@@ -271,6 +275,18 @@ mod tests {
     use super::*;
     use crate::apply::discarded::FREED_BY_PUT;
     use crate::apply::prefix_map::MEMORY_BYTES_MAX;
+
+    #[test]
+    fn a_long_key_counts_more_but_not_more_than_a_message_below_one_kib() {
+        let size = |key: usize, value: usize| {
+            size_of_entry(&KeyValue {
+                key: vec![b'k'; key].into(),
+                value: vec![0; value].into(),
+                ..KeyValue::default()
+            })
+        };
+        assert_eq!([size(30, 20), size(230, 20), size(280, 20), size(230, 793)], [768, 1432, 1532, 1535]);
+    }
 
     #[test]
     fn the_unused_index_is_dropped_when_two_outgrow_the_memory() {

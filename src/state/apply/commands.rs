@@ -132,7 +132,7 @@ impl Machine {
             Command::Compact { revision } => self.compact(group, revision).map_err(ReadError::from),
             Command::LeaseGrant { id, ttl, is_chosen } => {
                 let granted = Granted { id, ttl, key: None, owner: identity.lease_owner().into(), is_chosen };
-                let admitted = self.shared.leases.read().admit_lease(&granted.owner);
+                let admitted = self.shared.leases.read().admit_leases(identity, 1);
                 admitted.or_else(|refusal| self.auth.permit_root(identity).map_err(|_| refusal))?;
                 self.grant(group, granted).map_err(ReadError::from)
             }
@@ -236,7 +236,7 @@ impl Machine {
         }
         let outcome = command(&mut batch, &mut self.queues)?;
         expiry::end_without_key(&mut batch, &mut self.queues, identity, rights)?;
-        let (written, budget) = batch.finish();
+        let (mut written, budget) = batch.finish();
         let is_too_long =
             |event: &Event| event.is_create() && model::stored_key_bytes(&event.kv.key) > USER_KEY_BYTES_MAX;
         if !rights.is_all() {
@@ -247,7 +247,10 @@ impl Machine {
             leases.permit_records(&written.events, &written.ended, identity, rights, &budget)?;
             leases.permit_verbatim(&written.events, &written.ended, identity, rights, &budget)?;
             leases.permit_spanning(&written.events, identity, rights)?;
-            written.granted.iter().try_for_each(|granted| leases.admit_lease(&granted.owner))?;
+            let charged = leases.leases_to_charge(&written.events, identity);
+            let granted = written.granted.iter().filter(|granted| !granted.owner.is_empty()).count();
+            leases.admit_leases(identity, granted + charged.len())?;
+            written.charged = (!charged.is_empty()).then(|| (charged, identity.owner().into_owned()));
             let is_large = || written.events.iter().map(memory_of_event).sum::<usize>() > SHORT_WRITE_BYTES_MAX;
             if !group.has_turn && !identity.is_cluster() && is_large() {
                 return Err(Rejection::NeedsTurn.into());
@@ -257,7 +260,12 @@ impl Machine {
     }
 
     /// Applies the writes of a command to the state.
-    fn take_in(&mut self, group: &mut Group, Written { events, granted, ended }: Written) -> Result<(), Rejection> {
+    fn take_in(&mut self, group: &mut Group, written: Written) -> Result<(), Rejection> {
+        let Written { events, granted, ended, charged } = written;
+        if let Some((ids, client)) = charged {
+            let mut leases = self.shared.leases.write();
+            ids.into_iter().for_each(|id| leases.charge(id, &client));
+        }
         for granted in granted {
             self.grant(group, granted)?;
         }

@@ -86,6 +86,8 @@ pub(crate) struct Written {
     pub(crate) granted: Vec<Granted>,
     /// Leases that end with the command: they have no keys left.
     pub(crate) ended: Vec<LeaseId>,
+    /// Leases of other clients that count towards the limit of the command's client from now on, with that client's name.
+    pub(crate) charged: Option<(BTreeSet<LeaseId>, String)>,
 }
 
 impl<'a> WriteBatch<'a> {
@@ -157,7 +159,7 @@ impl<'a> WriteBatch<'a> {
 
     /// Returns the writes, and the rest of the budget.
     pub(crate) fn finish(self) -> (Written, Budget) {
-        (Written { events: self.events, granted: self.granted, ended: self.ended }, self.budget)
+        (Written { events: self.events, granted: self.granted, ended: self.ended, charged: None }, self.budget)
     }
 
     fn find(&self, key: &[u8]) -> Option<&Event> {

@@ -35,7 +35,7 @@ pub(crate) fn permit(
         Command::LeaseGrant { id, .. } if is_taken(*id, identity) => Err(Rejection::LeaseExists),
         // Without a user the lease would have no owner.
         Command::LeaseGrant { .. } => auth.permit_user(identity),
-        Command::LeaseTtl { id, .. } => caller()?.may_use_lease(leases, *id, budget),
+        Command::LeaseTtl { id, .. } => caller()?.may_change_ttl(leases, *id, budget),
         Command::LeaseRevoke { id } => caller()?.may_write_lease(leases, *id, budget),
         // The guards have a check of their own.
         Command::Guarded { command, .. } => permit(auth, leases, identity, command, budget),
@@ -69,7 +69,13 @@ impl Caller<'_> {
         if put.prev_kv { self.rights.may_with_key(Right::Read, &put.key) } else { Ok(()) }
     }
 
-    /// Checks that the caller may use a lease as its own: attach its keys to it, or change its TTL.
+    /// Checks the right to change a TTL. The right to the present keys is not enough, because the TTL also applies to the owner's later keys.
+    fn may_change_ttl(self, leases: &RwLock<LeaseTable>, id: LeaseId, budget: &Budget) -> Result<(), Rejection> {
+        self.may_use_lease(leases, id, budget)?;
+        leases.read().permit_owner(id, self.identity, self.rights)
+    }
+
+    /// Checks that the caller may use a lease as its own, and attach its keys to it.
     pub(crate) fn may_use_lease(
         self,
         leases: &RwLock<LeaseTable>,

@@ -43,7 +43,7 @@ impl Rebuild {
 
     /// Adds a lease. All leases come before the events. `remaining` is its last saved remaining life, or 0.
     pub fn lease(&mut self, id: LeaseId, ttl: i64, remaining: i64) {
-        let record = LeaseRecord { ttl, remaining, key: b"", owner: "", is_chosen: false };
+        let record = LeaseRecord { ttl, remaining, key: b"", owner: "", charged_to: "", is_chosen: false };
         self.records.insert(format::lease_key(id), record.encode());
         self.leases.insert(id);
     }

@@ -366,11 +366,10 @@ fn the_records_of_the_namespace_of_etcds_prefixes_give_no_right_to_a_session() {
     let [owner, neighbour] = ["owner", "neighbour"].map(|name| writer_of(name, ["/-/", "/a/"]));
     let (stranger, admin) = (writer_of("stranger", ["/-/", "/b/"]), subject("admin", &READ_WRITE, ""));
     run(&mut rig, &owner, Command::Recipe(recipes::Command::from(session("-", 1)).encode())).unwrap();
-    let change_ttl = || Command::LeaseTtl { id: LeaseId::new(1), ttl: 2 };
-    for attack in [change_ttl(), put("/-/_sessions/2", "{}"), put_leased("/b/k", 1), revoke(1), delete("/-/", "/-0")] {
+    for attack in [put("/-/_sessions/2", "{}"), put_leased("/b/k", 1), revoke(1), delete("/-/", "/-0")] {
         assert_eq!(run(&mut rig, &stranger, attack), Err(Rejection::PermissionDenied));
     }
-    run(&mut rig, &admin, change_ttl()).unwrap();
+    run(&mut rig, &admin, put("/-/_sessions/2", "{}")).unwrap();
     run(&mut rig, &owner, put_leased("/a/k", 1)).unwrap();
     run(&mut rig, &neighbour, revoke(1)).unwrap();
 }
@@ -430,5 +429,40 @@ fn a_planted_record_blocks_its_id_instead_of_voiding_the_settings() {
         run(&mut rig, &user, before).unwrap();
         run(&mut rig, &user, open.clone()).unwrap();
         assert_eq!(rig.reader().has_lease(LeaseId::new(1)), is_opened);
+    }
+}
+
+#[test]
+fn only_the_owner_and_root_change_the_settings_of_a_session() {
+    let mut rig = secured();
+    let root = Identity::of_user("root".to_owned(), rig.reader().auth().revision());
+    let (owner, other) = (subject("owner", &READ_WRITE, "/"), subject("other", &READ_WRITE, ""));
+    run(&mut rig, &owner, Command::Recipe(recipes::Command::from(session("a", 1)).encode())).unwrap();
+    let change = |ttl| Command::LeaseTtl { id: LeaseId::new(1), ttl };
+    for command in [change(2), change(3600), put_leased("/a/_sessions/1", 1)] {
+        assert_eq!(run(&mut rig, &other, command.clone()), Err(Rejection::PermissionDenied));
+        run(&mut rig, &owner, command.clone()).unwrap();
+        run(&mut rig, &root, command).unwrap();
+    }
+}
+
+#[test]
+fn a_lease_counts_towards_the_limit_of_another_client_that_attaches_a_key() {
+    let mut rig = secured();
+    let (owner, other) = (writer_of("owner", ["/shared/", "/v/"]), writer_of("other", ["/shared/", "/a/"]));
+    for lease in 1..=200 {
+        run(&mut rig, &owner, grant(lease)).unwrap();
+        run(&mut rig, &owner, put_leased(&format!("/shared/{lease}"), lease)).unwrap();
+        run(&mut rig, &other, put_leased(&format!("/a/{lease}"), lease)).unwrap();
+    }
+    rig.flush();
+    rig.restart();
+    run(&mut rig, &owner, grant(201)).unwrap();
+    run(&mut rig, &owner, put_leased("/shared/201", 201)).unwrap();
+    for command in [grant(202), put_leased("/a/201", 201)] {
+        assert_eq!(run(&mut rig, &other, command), Err(Rejection::TooManyLeases));
+    }
+    for command in [put_leased("/a/second", 1), put_leased("/shared/201", 201), revoke(1), grant(202)] {
+        run(&mut rig, &other, command).unwrap();
     }
 }

@@ -163,6 +163,24 @@ async fn who_takes_no_answer_holds_nobody_up() {
     assert!(begun.elapsed() < PATIENCE, "stopping is bounded");
 }
 
+#[tokio::test]
+async fn an_early_refusal_keeps_an_http1_connection_or_announces_its_end() {
+    let member = Member::start().await;
+    let mut stream = member.connect().await;
+    let mut ask = async |headers: &str, body: &[u8]| {
+        let head = format!("POST /v1/none HTTP/1.1\r\nhost: member\r\n{headers}\r\n\r\n");
+        stream.write_all(&[head.as_bytes(), body].concat()).await.expect("a request");
+        read_until(&mut stream, "}").await
+    };
+    for _ in 0..2 {
+        let answer = ask("content-length: 60000", &vec![b' '; 60_000]).await;
+        assert!(answer.starts_with("HTTP/1.1 404 ") && !answer.contains("connection: close"), "{answer}");
+    }
+    let answer = ask("content-length: 60000\r\nexpect: 100-continue", b"").await;
+    assert!(answer.starts_with("HTTP/1.1 404 ") && answer.contains("connection: close"), "{answer}");
+    member.stop().await;
+}
+
 /// Opens a connection whose requests never get their bodies. Returns when the member refuses further ones.
 async fn unfinished_requests(member: &Member, token: &str) -> TcpStream {
     let mut stream = open(member, &[]).await;

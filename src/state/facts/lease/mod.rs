@@ -4,6 +4,7 @@
 //! The machine writes under a short lock, only for commands that affect a lease, and records each change for the next
 //! flush. Keys are copied, because they outlive their log entries.
 
+mod charges;
 mod records;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,15 +16,13 @@ use recipes::names::{VERBATIM_NAMESPACE, notified_session};
 use recipes::sync::candidacy_of_leader;
 use recipes::{InUse, ResourceCounts, contender_key, is_managed, is_session_record, lists_keys};
 
+use self::charges::Charges;
 use crate::budget::Budget;
 use crate::format::{self, LeaseRecord};
 use crate::{DataSize, Fault};
 
 /// Maximum number of exempt keys that the check of a lease skips.
 const EXEMPT_KEYS_MAX: usize = 100;
-
-/// Maximum number of leases of a user other than root, or of a subject with all its tokens.
-const USER_LEASES_MAX: usize = if cfg!(test) { 200 } else { 200_000 };
 
 /// The rights by which a client attaches keys to its own lease.
 const OWN_KEYS: [Right; 3] = [Right::Write, Right::TakePart, Right::Acknowledge];
@@ -66,6 +65,8 @@ struct Lease {
     /// See [`LeaseInfo::key`].
     key: Option<Bytes>,
     owner: Box<str>,
+    /// The last [client](Identity::owner) other than the owner and root that has attached a key. Empty if there is none.
+    charged_to: Box<str>,
     is_chosen: bool,
     /// See [`Reader::lease_granted_at`](crate::Reader::lease_granted_at). It is only in memory, so no command may depend on it.
     granted_at: LogIndex,
@@ -74,8 +75,8 @@ struct Lease {
 impl Lease {
     fn record(&self) -> Bytes {
         let key = self.key.as_deref().unwrap_or_default();
-        LeaseRecord { ttl: self.ttl, remaining: self.remaining, key, owner: &self.owner, is_chosen: self.is_chosen }
-            .encode()
+        let Self { ttl, remaining, ref owner, ref charged_to, is_chosen, .. } = *self;
+        LeaseRecord { ttl, remaining, key, owner, charged_to, is_chosen }.encode()
     }
 
     /// Whether the lease has an owner other than `client`. A deleted user counts as an owner.
@@ -183,8 +184,8 @@ pub(crate) struct LeaseTable {
     leases: BTreeMap<LeaseId, Lease>,
     /// Counts derived from the attached keys.
     tally: ResourceCounts,
-    /// Number of leases of each [owner](Identity::owner), derived from the leases.
-    owned: BTreeMap<Box<str>, usize>,
+    /// Derived from the leases.
+    charges: Charges,
     /// Records that the next flush writes.
     unflushed: LeaseRecords,
     /// Size of those records in memory, including replaced ones.
@@ -229,9 +230,11 @@ impl LeaseTable {
     /// its keys.
     pub(crate) fn load(&mut self, key: &[u8], record: &[u8]) -> Result<(), Fault> {
         if format::is_lease(key) {
-            let (id, LeaseRecord { ttl, remaining, key, owner, is_chosen }) = format::decode_lease(key, record)?;
+            let (id, LeaseRecord { ttl, remaining, key, owner, charged_to, is_chosen }) =
+                format::decode_lease(key, record)?;
             let key = (!key.is_empty()).then(|| Bytes::copy_from_slice(key));
-            self.insert(id, Lease { ttl, remaining, key, owner: owner.into(), is_chosen, ..Lease::default() });
+            let (owner, charged_to) = (owner.into(), charged_to.into());
+            self.insert(id, Lease { ttl, remaining, key, owner, charged_to, is_chosen, ..Lease::default() });
         } else if format::is_attachment(key) {
             let (id, key, size) = format::decode_attachment(key, record)?;
             self.tally.add(&key);
@@ -296,13 +299,6 @@ impl LeaseTable {
         if fits { Ok(()) } else { Err(Rejection::RequestTooLarge) }
     }
 
-    /// Refuses a further lease of this [owner](Identity::lease_owner) beyond the limit for users other than root. The leases
-    /// of the cluster have no limit.
-    pub(crate) fn admit_lease(&self, owner: &str) -> Result<(), Rejection> {
-        let count = self.owned.get(Identity::owner_in(owner)).copied().unwrap_or(0);
-        if owner.is_empty() || count < USER_LEASES_MAX { Ok(()) } else { Err(Rejection::TooManyLeases) }
-    }
-
     /// Whether a key is attached to a lease.
     pub(crate) fn has_key(&self, id: LeaseId, key: &[u8]) -> bool {
         self.leases.get(&id).is_some_and(|lease| lease.keys.contains(key))
@@ -335,6 +331,12 @@ impl LeaseTable {
     ) -> Result<(), Rejection> {
         self.permit(id, identity, rights, budget)?;
         if self.is_foreign(id, identity) { Err(Rejection::LeaseNotFound) } else { Ok(()) }
+    }
+
+    /// Refuses a client other than the owner of a lease and root. A deleted user counts as an owner.
+    pub(crate) fn permit_owner(&self, id: LeaseId, identity: &Identity, rights: &Rights) -> Result<(), Rejection> {
+        let is_refused = !rights.is_all() && self.leases.get(&id).is_some_and(|lease| lease.is_of_another(identity));
+        if is_refused { Err(Rejection::PermissionDenied) } else { Ok(()) }
     }
 
     /// See [`Reader::is_foreign`](crate::Reader::is_foreign).
@@ -393,22 +395,12 @@ impl LeaseTable {
     }
 
     fn insert(&mut self, id: LeaseId, lease: Lease) {
-        let owner = Identity::owner_in(&lease.owner);
-        match self.owned.get_mut(owner) {
-            Some(count) => *count += 1,
-            None => _ = self.owned.insert(owner.into(), 1),
-        }
+        self.charges.add(lease.charged_client());
         self.leases.insert(id, lease);
     }
 
     fn remove(&mut self, id: LeaseId) -> Option<Lease> {
-        let lease = self.leases.remove(&id)?;
-        let owner = Identity::owner_in(&lease.owner);
-        match self.owned.get_mut(owner) {
-            Some(count) if *count > 1 => *count -= 1,
-            Some(_) | None => _ = self.owned.remove(owner),
-        }
-        Some(lease)
+        self.leases.remove(&id).inspect(|lease| self.charges.remove(lease.charged_client()))
     }
 
     /// Changes the TTL of a lease and resets its saved remaining life. Returns false if the lease does not exist.
@@ -421,15 +413,23 @@ impl LeaseTable {
         self.change(id, |lease| lease.remaining = remaining)
     }
 
-    /// Takes the leases from a deleted user, so that a new user with the same name does not own them.
+    /// Takes the leases from a deleted user, so that a new user with the same name does not own them and has its own limit.
     pub(crate) fn disown(&mut self, user: &str) {
-        let own = self.leases.iter().filter(|(_, lease)| *lease.owner == *user);
+        let own = self.leases.iter().filter(|(_, lease)| *lease.owner == *user || *lease.charged_to == *user);
         for id in own.map(|(id, _)| *id).collect::<Vec<_>>() {
-            let Some(lease) = self.remove(id) else { continue };
-            let lease = Lease { owner: DELETED_USER.into(), ..lease };
-            self.note(format::lease_key(id), Some(lease.record()));
-            self.insert(id, lease);
+            self.reassign(id, |lease| {
+                let name = if *lease.owner == *user { &mut lease.owner } else { &mut lease.charged_to };
+                *name = DELETED_USER.into();
+            });
         }
+    }
+
+    /// Changes the clients of a lease, and updates their counts.
+    fn reassign(&mut self, id: LeaseId, change: impl FnOnce(&mut Lease)) {
+        let Some(mut lease) = self.remove(id) else { return };
+        change(&mut lease);
+        self.note(format::lease_key(id), Some(lease.record()));
+        self.insert(id, lease);
     }
 
     fn change(&mut self, id: LeaseId, change: impl FnOnce(&mut Lease)) -> bool {

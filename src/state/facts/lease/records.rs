@@ -8,16 +8,16 @@ use model::{Event, EventKind, Identity, KeyRange, KeyValue, LeaseId, Rejection, 
 use recipes::names::{Namespace, VERBATIM_NAMESPACE, notified_session, prefix_of_verbatim_meta};
 use recipes::{ClaimRecord, SESSION_RECORDS, contender_key, is_session_record, lists_keys};
 
-use super::{Lease, LeaseTable, is_verbatim, may_write_all, namespace};
+use super::{LeaseTable, is_verbatim, may_write_all, namespace};
 use crate::budget::Budget;
 
 /// Number of bytes of a claim's record whose parsing adds 1 to the cost of a command.
 const PARSED_BYTES: usize = 20;
 
 impl LeaseTable {
-    /// Checks the events that attach, rewrite or remove the record of a session. Only the owner of a lease can make it a session. A
-    /// session without its record cannot be renewed, and a rewritten record changes when the session ends. So another client needs the right to
-    /// end the lease for both.
+    /// Checks the events that attach, rewrite or remove the record of a session. Only the owner of a lease can put its record,
+    /// because the record also decides how the owner's later claims end. A session without its record cannot be renewed. So a client needs the
+    /// right to end the lease to remove the record.
     pub(crate) fn permit_records(
         &self,
         events: &[Event],
@@ -29,17 +29,15 @@ impl LeaseTable {
         let ended: BTreeSet<&LeaseId> = ended.iter().collect();
         for Event { kv, previous, .. } in events {
             let before = previous.as_ref().map_or(LeaseId::NONE, |previous| previous.lease);
-            let is_moved = before != kv.lease;
             let lease_with_record = |id: LeaseId| {
                 let has_record = id.is_some() && is_session_record(&kv.key, id) && !ended.contains(&id);
                 if has_record { self.leases.get(&id) } else { None }
             };
-            let is_foreign = |lease: &Lease| lease.is_of_another(identity);
-            if is_moved && lease_with_record(kv.lease).is_some_and(is_foreign) {
+            if lease_with_record(kv.lease).is_some_and(|lease| lease.is_of_another(identity)) {
                 return Err(Rejection::PermissionDenied);
             }
-            let changed = lease_with_record(before).filter(|lease| is_moved || is_foreign(lease));
-            changed.map_or(Ok(()), |lease| lease.permit(before, identity, rights, budget))?;
+            let left = lease_with_record(before).filter(|_| before != kv.lease);
+            left.map_or(Ok(()), |lease| lease.permit(before, identity, rights, budget))?;
         }
         Ok(())
     }

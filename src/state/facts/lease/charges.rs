@@ -1,0 +1,76 @@
+//! The limit of leases per client. A lease counts towards the limit of its owner, until another client attaches a key to it. The owner may have no
+//! right to that key, and then cannot revoke the lease.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use model::{Event, Identity, LeaseId, Rejection};
+use recipes::names::notified_session;
+use recipes::sync::candidates_for;
+
+use super::{Lease, LeaseTable};
+
+/// Maximum number of leases of a user other than root, or of a subject with all its tokens.
+const USER_LEASES_MAX: usize = if cfg!(test) { 200 } else { 200_000 };
+
+/// Number of leases that are charged to each [client](Identity::owner).
+#[derive(Debug, Default)]
+pub(super) struct Charges(BTreeMap<Box<str>, usize>);
+
+impl Charges {
+    pub(super) fn add(&mut self, client: &str) {
+        match self.0.get_mut(client) {
+            Some(count) => *count += 1,
+            None => _ = self.0.insert(client.into(), 1),
+        }
+    }
+
+    pub(super) fn remove(&mut self, client: &str) {
+        match self.0.get_mut(client) {
+            Some(count) if *count > 1 => *count -= 1,
+            Some(_) | None => _ = self.0.remove(client),
+        }
+    }
+}
+
+impl Lease {
+    /// The [client](Identity::owner) towards whose limit the lease counts.
+    pub(super) fn charged_client(&self) -> &str {
+        if self.charged_to.is_empty() { Identity::owner_in(&self.owner) } else { &self.charged_to }
+    }
+
+    /// Whether any client's command can make a member attach this key: a notice, or the leadership of a candidate.
+    fn is_attached_by_member(&self, key: &Bytes, id: LeaseId) -> bool {
+        let has_key_below =
+            |prefix: Bytes| self.keys.range(prefix.clone()..).next().is_some_and(|key| key.starts_with(&prefix));
+        notified_session(key, id).is_some() || candidates_for(key).is_some_and(has_key_below)
+    }
+}
+
+impl LeaseTable {
+    /// Refuses to charge `added` more leases to a client beyond the limit for users other than root. The cluster has no limit.
+    pub(crate) fn admit_leases(&self, client: &Identity, added: usize) -> Result<(), Rejection> {
+        let count = || self.charges.0.get(&*client.owner()).copied().unwrap_or(0);
+        let fits = added == 0 || client.user.is_empty() || count() + added <= USER_LEASES_MAX;
+        if fits { Ok(()) } else { Err(Rejection::TooManyLeases) }
+    }
+
+    /// The leases of other clients to which `client` attaches keys with these events, unless they are already charged to it.
+    pub(crate) fn leases_to_charge(&self, events: &[Event], client: &Identity) -> BTreeSet<LeaseId> {
+        let is_charged = |Event { kv, previous, .. }: &&Event| {
+            let is_attached = kv.lease.is_some() && previous.as_ref().is_none_or(|previous| previous.lease != kv.lease);
+            let is_of_another = |lease: &Lease| {
+                lease.is_of_another(client)
+                    && lease.charged_client() != client.owner()
+                    && !lease.is_attached_by_member(&kv.key, kv.lease)
+            };
+            is_attached && !client.user.is_empty() && self.leases.get(&kv.lease).is_some_and(is_of_another)
+        };
+        events.iter().filter(is_charged).map(|event| event.kv.lease).collect()
+    }
+
+    /// Counts a lease towards the limit of this [client](Identity::owner) from now on.
+    pub(crate) fn charge(&mut self, id: LeaseId, client: &str) {
+        self.reassign(id, |lease| lease.charged_to = client.into());
+    }
+}
