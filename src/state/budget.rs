@@ -29,6 +29,9 @@ pub(crate) const DELETE_COST: usize = 3;
 /// Number of bytes of a key in a deleted range that add 1 to its cost. The member compares the key many times, and copies it into its indexes.
 const DELETED_KEY_BYTES: usize = 48;
 
+/// Number of bytes of a deleted value that add 1 to its cost. They count only below a whole KiB, which the weight omits.
+const DELETED_VALUE_BYTES: usize = 256;
+
 /// Further cost of a deleted key that is on a lease. The lease has an index of its keys, and a record in the store for each.
 const DETACH_COST: usize = 5;
 
@@ -63,7 +66,8 @@ impl Budget {
 
     /// Counts a key of a deleted range.
     pub(crate) fn spend_on_deleting(&self, deleted: &KeyValue) {
-        self.spend(DELETE_COST * DataSize::of(deleted).units() + deleted.key.len() / DELETED_KEY_BYTES);
+        let for_bytes = deleted.key.len() / DELETED_KEY_BYTES + deleted.value.len() % 1024 / DELETED_VALUE_BYTES;
+        self.spend(DELETE_COST * DataSize::of(deleted).units() + for_bytes);
         self.spend_on_detaching(deleted);
     }
 

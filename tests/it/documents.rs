@@ -419,6 +419,7 @@ const BOUNDS: &[(&str, &str, &[&str])] = &[
             "DELETE_COST: usize = 3;",
             "DETACH_COST: usize = 5;",
             "DELETED_KEY_BYTES: usize = 48;",
+            "DELETED_VALUE_BYTES: usize = 256;",
         ],
     ),
     (
@@ -428,6 +429,11 @@ const BOUNDS: &[(&str, &str, &[&str])] = &[
             "USER_KIB_MAX: i64 = if cfg!(test) { 500 } else { 100_000 };",
             "KEYS_MAX: i64 = if cfg!(test) { 500 } else { 5_000 };",
         ],
+    ),
+    (
+        "data to which other clients fill a lease | 500 keys and 500 KiB",
+        "src/state/facts/lease/mod.rs",
+        &["OTHERS_MAX: i64 = if cfg!(test) { 250 } else { 500 };"],
     ),
     (
         "operations of a transaction with all nested ones, if its user is not root | 10 times",

@@ -60,12 +60,26 @@ pub(crate) fn objects(text: &[u8]) -> usize {
 ///
 /// `Internal`: a service of this server has answered with another type of message.
 pub(crate) fn write(descriptor: &MessageDescriptor, encoded: Bytes, text: &mut BytesMut) -> Result<(), Status> {
-    let list =
-        descriptor.fields().find(|field| field.is_list() && matches!(field.kind(), prost_reflect::Kind::Message(_)));
-    match list {
-        Some(list) if encoded.len() > WHOLE_BYTES_MAX => write_list(descriptor, &list, encoded, text),
-        Some(_) | None => write_whole(descriptor, encoded, text),
+    if encoded.len() <= WHOLE_BYTES_MAX {
+        return write_whole(descriptor, encoded, text);
     }
+    if let Some(list) = descriptor.fields().find(|field| field.is_list() && field.kind().as_message().is_some()) {
+        return write_list(descriptor, &list, encoded, text);
+    }
+    let Some((field, inner, encoded)) = wrapped(descriptor, encoded.clone()) else {
+        return write_whole(descriptor, encoded, text);
+    };
+    text.put_slice(format!("{{\"{}\":", field.name()).as_bytes());
+    write(&inner, encoded, text)?;
+    text.put_u8(b'}');
+    Ok(())
+}
+
+/// The only field of a message with its type and content, if that field is a message too. Each answer in a transaction has this form.
+fn wrapped(descriptor: &MessageDescriptor, mut encoded: Bytes) -> Option<(FieldDescriptor, MessageDescriptor, Bytes)> {
+    let field = descriptor.get_field(encoding::decode_key(&mut encoded).ok()?.0)?;
+    let inner = field.kind().as_message()?.clone();
+    (encoding::decode_varint(&mut encoded).ok()? == encoded.len() as u64).then_some((field, inner, encoded))
 }
 
 /// Writes a message with a long list, one entry after the other. A whole message takes ten times the memory of its
@@ -100,7 +114,7 @@ fn write_list(
         text.put_slice(format!("{comma}\"{}\":", list.name()).as_bytes());
         for (number, encoded) in entries.into_iter().enumerate() {
             text.put_u8(if number == 0 { b'[' } else { b',' });
-            write_whole(&entry, encoded, text)?;
+            write(&entry, encoded, text)?;
         }
         text.put_u8(b']');
     }
@@ -175,6 +189,19 @@ mod tests {
         assert!(parse(&transaction, body(10).as_bytes()).is_ok());
         let status = parse(&transaction, body(30_000).as_bytes()).expect_err("30,000 objects at depth 42");
         assert_eq!(status.message(), "the body has too many deeply nested objects");
+    }
+
+    #[test]
+    fn a_range_in_a_nested_transaction_is_written_in_parts() {
+        let pool = DescriptorPool::decode(proto::FILE_DESCRIPTOR_SET).expect("our own descriptors");
+        let operation = pool.get_message_by_name("etcdserverpb.ResponseOp").expect("a message of etcd's");
+        let range = r#"{"response_range":{"kvs":[{"key":"bG9uZyBlbm91Z2gga2V5"},{"key":"YQ=="}],"count":"2"}}"#;
+        let json = format!(r#"{{"response_txn":{{"succeeded":true,"responses":[{range},{range}]}}}}"#);
+        let encoded = Bytes::from(parse(&operation, json.as_bytes()).expect("an answer").encode_to_vec());
+        assert_eq!(wrapped(&operation, encoded.clone()).expect("one field").0.name(), "response_txn");
+        let mut text = BytesMut::new();
+        write(&operation, encoded, &mut text).expect("a message can be written");
+        assert_eq!(text, json);
     }
 
     /// Any body is either refused, or a message that survives writing and parsing.

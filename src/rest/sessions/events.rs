@@ -100,7 +100,7 @@ pub(crate) struct SessionEnded {
 ///
 /// Events: `session` is the first one, with all current `claims`; a claim that is missing there is lost. After changes: `queued`, `granted`, `lost`
 /// and `revoke-requested`. `ended` is the last one. The stream sends a blank line every `keepalive_interval`, every quarter of the
-/// `disconnect_grace`, and at least every 10 s. It follows at most 1,000 claims.
+/// `disconnect_grace`, and at least every 10 s. It follows at most 6,000 claims. With authentication, only root can exceed that number.
 ///
 /// The event `unknown` means that the queue of a claim exceeds a limit of the member. The stream reads this claim again every 5 s. When the queue
 /// is short enough, it sends `queued` or `granted`.

@@ -78,7 +78,7 @@ pub(crate) struct SessionState {
     /// The session.
     #[serde(flatten)]
     pub(crate) session: Session,
-    /// Its claims on locks of every kind, and its candidacies, held and waiting; at most 1000.
+    /// Its claims on locks of every kind, and its candidacies, held and waiting; at most 6000.
     pub(crate) claims: Vec<SessionClaim>,
 }
 

@@ -157,8 +157,8 @@ pub(crate) fn end_without_key(
     Ok(())
 }
 
-/// The next leaders of the elections whose leaderships are among these keys of ending leases. If there are very many
-/// candidates, the remaining elections get no leader here: their waiting candidates fill the vacancies.
+/// The next leaders of the elections whose leaderships are among these keys of ending leases. An election with too many
+/// candidates gets no leader here: its waiting candidates fill the vacancy.
 fn succession<'k>(
     batch: &WriteBatch<'_>,
     queues: &mut Queues,
@@ -167,9 +167,10 @@ fn succession<'k>(
 ) -> Result<Succession, ReadError> {
     let mut succession = Succession::new();
     let elections = keys.into_iter().filter_map(|key| Some((key, sync::candidates_for(key)?)));
-    for (leadership, folder) in elections.filter(|(key, _)| !batch.has_written(key)) {
-        let Some(line) = examine(batch, queues, &folder, *weight_left)? else { break };
-        *weight_left -= line.weight + ELECTION_WEIGHT.saturating_mul(1 + (folder.len() / SEARCH_BYTES) as i64);
+    let elections: Vec<_> = elections.filter(|(key, _)| !batch.has_written(key)).collect();
+    let mut budget = LineBudget::new(weight_left, elections.len(), ELECTION_WEIGHT);
+    for (leadership, folder) in elections {
+        let Some(line) = budget.examine_next(batch, queues, &folder)? else { continue };
         // The line has the keys before the command.
         let stays = |lease| {
             let key = contender_key(&folder, lease);
@@ -183,25 +184,49 @@ fn succession<'k>(
     Ok(succession)
 }
 
-/// Returns a line for the end of a lease, or `None` if the line is heavier than `weight_max`.
-fn examine<'q>(
-    batch: &WriteBatch<'_>,
-    queues: &'q mut Queues,
-    prefix: &Bytes,
-    weight_max: i64,
-) -> Result<Option<&'q Line>, ReadError> {
-    if weight_max <= 0 {
-        return Ok(None);
+/// The weight that the ends of leases may examine in several lines. Half of it is reserved in equal shares, because the lines have different
+/// writers. So a long line cannot use up the share of a later one.
+struct LineBudget<'w> {
+    left: &'w mut i64,
+    /// Reserved weight of each line.
+    share: i64,
+    /// Sum of the shares of the remaining lines.
+    reserved: i64,
+    /// Weight of the search for a line with a short prefix.
+    search: i64,
+}
+
+impl<'w> LineBudget<'w> {
+    fn new(left: &'w mut i64, lines: usize, search: i64) -> Self {
+        let lines = lines.max(1) as i64;
+        let share = (*left).max(0) / 2 / lines;
+        Self { left, share, reserved: share * lines, search }
     }
-    let left = batch.end_lines_left.get();
-    match queues.get(batch, prefix, weight_max.min(left)) {
-        Ok(line) => {
-            batch.end_lines_left.set(left - line.weight);
-            Ok(Some(line))
+
+    /// Returns the next line, or `None` if it is too heavy.
+    fn examine_next<'q>(
+        &mut self,
+        batch: &WriteBatch<'_>,
+        queues: &'q mut Queues,
+        prefix: &Bytes,
+    ) -> Result<Option<&'q Line>, ReadError> {
+        self.reserved -= self.share;
+        let search = self.search.saturating_mul(1 + (prefix.len() / SEARCH_BYTES) as i64);
+        let weight_max = *self.left - self.reserved - search;
+        if weight_max <= 0 {
+            return Ok(None);
         }
-        Err(ReadError::Rejected(_)) if left < weight_max => Err(Rejection::NeedsTurn.into()),
-        Err(ReadError::Rejected(_)) => Ok(None),
-        Err(fault) => Err(fault),
+        let before_turn = batch.end_lines_left.get();
+        let line = match queues.get(batch, prefix, weight_max.min(before_turn)) {
+            Ok(line) => Some(line),
+            Err(ReadError::Rejected(_)) if before_turn < weight_max => return Err(Rejection::NeedsTurn.into()),
+            Err(ReadError::Rejected(_)) => None,
+            Err(fault) => return Err(fault),
+        };
+        let weight = line.map_or(weight_max, |line| line.weight);
+        batch.end_lines_left.set(before_turn - weight);
+        *self.left -= weight + search;
+        Ok(line)
     }
 }
 
@@ -265,7 +290,7 @@ fn lock_delay(batch: &WriteBatch<'_>, lease: LeaseId, keys: &BTreeSet<Bytes>) ->
 }
 
 /// The keys of the locks that the session held: those at the front of their lines, without those of claims on several
-/// lines that still waited. If lines or records are too long to read, the remaining claims count as held.
+/// lines that still waited. A claim counts as held if its line or its record is too long to read.
 fn held(
     batch: &WriteBatch<'_>,
     queues: &mut Queues,
@@ -281,13 +306,11 @@ fn held(
         key_bytes += key.len();
         key_bytes <= DELAYED_KEY_BYTES_MAX
     });
-    for (key, line) in claims.take(DELAYED_LOCKS_MAX) {
-        let (is_held, weight) = match examine(batch, queues, &line, weight_left)? {
-            Some(line) => (line.queue.head().is_some_and(|head| head.key == key), line.weight),
-            None => (true, weight_left.max(0)),
-        };
-        weight_left -= weight + SEARCH_WEIGHT.saturating_mul(1 + (line.len() / SEARCH_BYTES) as i64);
-        if is_held {
+    let claims: Vec<_> = claims.take(DELAYED_LOCKS_MAX).collect();
+    let mut budget = LineBudget::new(&mut weight_left, claims.len(), SEARCH_WEIGHT);
+    for (key, prefix) in claims {
+        let line = budget.examine_next(batch, queues, &prefix)?;
+        if line.is_none_or(|line| line.queue.head().is_some_and(|head| head.key == key)) {
             held.insert(key.clone());
         }
     }

@@ -15,13 +15,13 @@ use bytes::Bytes;
 use model::{Identity, KeyRange, KeyValue, LeaseId, PutRequest, Rejection, Revision, Right, Rights};
 use recipes::{Ledger, Owner, Queue, RECORDS_MAX, contender_key};
 
+use crate::ReadError;
 use crate::apply::queues::{LINE_WEIGHT_MAX, Queues};
 use crate::apply::write_batch::WriteBatch;
 use crate::budget::{COST_MAX, LINE_COST, LINE_SEARCH_COST};
 use crate::facts::auth::Auth;
 use crate::facts::lease::refuse_key_of_members;
 use crate::facts::permission::Caller;
-use crate::{DataSize, ReadError};
 
 /// Maximum cost of all that a limited command reads: its keys, its ranges, its lines, and the keys that it replaces.
 const LIMITED_COST_MAX: usize = COST_MAX / 2;
@@ -184,14 +184,17 @@ impl Ledger for BatchLedger<'_, '_> {
         if lease.is_some() && lease != self.permitted && !is_rewrite() {
             self.permit_lease(lease)?;
         }
-        if !self.caller.rights.is_all() {
-            refuse_key_of_members(&key, lease)?;
-            // A recipe writes few keys on one lease, so it can exceed the limits only by those.
-            self.batch.leases().read().admit_to(lease, DataSize { keys: 1, kib: 1 }, self.caller.identity)?;
-        }
         let put = PutRequest { key, value, lease, ..PutRequest::default() };
+        let is_limited = !self.caller.rights.is_all();
+        if is_limited {
+            refuse_key_of_members(&put.key, lease)?;
+        }
         self.batch.check_put(&put)?;
         self.batch.put(&put)?;
+        if is_limited {
+            // A recipe writes few keys on one lease, so it can exceed the limits only by those.
+            self.batch.leases().read().admit(self.batch.last_event(), self.caller.identity)?;
+        }
         Ok(())
     }
 

@@ -157,6 +157,11 @@ impl<'a> WriteBatch<'a> {
         if self.events.is_empty() { self.view.revision } else { self.revision() }
     }
 
+    /// The event of the last write, if there is one.
+    pub(crate) fn last_event(&self) -> &[Event] {
+        &self.events[self.events.len().saturating_sub(1)..]
+    }
+
     /// Returns the writes, and the rest of the budget.
     pub(crate) fn finish(self) -> (Written, Budget) {
         (Written { events: self.events, granted: self.granted, ended: self.ended, charged: None }, self.budget)

@@ -321,7 +321,7 @@ fn the_leases_that_end_with_one_delete_share_the_limit_for_their_further_keys() 
 }
 
 #[test]
-fn other_clients_fill_only_half_of_a_lease() {
+fn other_clients_fill_only_a_part_of_a_lease() {
     let mut rig = secured();
     let (owner, other) = (subject("owner", &READ_WRITE, "/"), subject("other", &READ_WRITE, "/shared/"));
     let tenth = "v".repeat(usize::try_from(DataSize::USER_KIB_MAX).unwrap() / 10 * 1024);
@@ -465,4 +465,22 @@ fn a_lease_counts_towards_the_limit_of_another_client_that_attaches_a_key() {
     for command in [put_leased("/a/second", 1), put_leased("/shared/201", 201), revoke(1), grant(202)] {
         run(&mut rig, &other, command).unwrap();
     }
+}
+
+#[test]
+fn a_recipe_of_another_client_is_refused_only_if_it_enlarges_a_full_lease() {
+    let mut rig = secured();
+    let (owner, admin) = (subject("owner", &READ_WRITE, "/"), subject("admin", &READ_WRITE, "/a/"));
+    run(&mut rig, &owner, grant(1)).unwrap();
+    for number in 0..300 {
+        run(&mut rig, &owner, put_leased(&format!("/a/kv/{number}"), 1)).unwrap();
+    }
+    run(&mut rig, &owner, put_leased("/a/elections/x/1", 1)).unwrap();
+    let term = rig.reader().revision();
+    let mut proclaim = |kib: usize| {
+        let proclaim =
+            Proclaim { prefix: bytes("/a/elections/x/"), term, value: vec![0; kib * 1024].into(), about: None };
+        run(&mut rig, &admin, Command::Recipe(recipes::Command::Proclaim(proclaim).encode())).err()
+    };
+    assert_eq!([proclaim(1), proclaim(251)], [None, Some(Rejection::RequestTooLarge)]);
 }

@@ -518,7 +518,13 @@ fn deleted_keys_cost_a_user_more_if_they_are_long() {
     for number in 0..120 {
         ok(&mut rig, &user, put(&format!("/pay/short/{number}"), ""));
         ok(&mut rig, &user, put(&format!("/pay/long/{number:0240}"), ""));
+        ok(&mut rig, &user, put(&format!("/pay/large/{number}"), &"v".repeat(960)));
+        ok(&mut rig, &user, put(&format!("/pay/large/{number}-"), ""));
     }
+    assert_eq!(
+        rig.reply_to(user.clone(), delete("/pay/large/", "/pay/large0")).result,
+        Err(Rejection::RequestTooLarge)
+    );
     ok(&mut rig, &user, delete("/pay/short/", "/pay/short0"));
     assert_eq!(rig.reply_to(user, delete("/pay/long/", "/pay/long0")).result, Err(Rejection::RequestTooLarge));
 }

@@ -295,6 +295,18 @@ fn claims_in_lines_that_are_too_long_to_read_stay_for_the_lock_delay() {
 }
 
 #[test]
+fn a_long_line_does_not_use_up_the_share_of_the_next_one() {
+    let mut rig = Rig::in_memory();
+    rig.apply([open(1, DELAYED), open(2, DELAYED), claim(1, &["b"]), claim(2, &["b"]), claim(2, &["a"])]);
+    rig.apply([nominate(2, "a", 0), nominate(2, "b", 0), nominate(1, "b", 0)]);
+    crowd(&mut rig, "a", LINE_WEIGHT_MAX / 2);
+    rig.apply((0..LINE_WEIGHT_MAX / 5).map(|number| put(&format!("/a/priority-elections/a/candidates/x{number}"), "")));
+    rig.ok(expire(2, 99));
+    assert_eq!(key(&rig, "/a/locks/b/2"), None, "it waited");
+    assert_eq!(key(&rig, "/a/priority-elections/b/leader").unwrap().lease, id(1));
+}
+
+#[test]
 fn locks_stay_without_their_values_beyond_a_limited_size() {
     let mut rig = Rig::in_memory();
     // Each has 4 KiB.

@@ -48,6 +48,23 @@ async fn many_known_claims_count_for_the_user() {
 }
 
 #[tokio::test]
+async fn a_session_shows_as_many_claims_as_a_user_can_attach() {
+    let member = Member::start().await;
+    let (client, session) = (member.client, open(member.client, r#"{"ttl":"600s"}"#).await);
+    let lease = model::LeaseId::new(i64::from_str_radix(&session, 16).expect("an id"));
+    for part in 0..50 {
+        let key = |number| format!("/default/locks/{part}.{number}/{session}").into();
+        let put = |number| model::Op::Put(PutRequest { key: key(number), lease, ..PutRequest::default() });
+        let txn = model::TxnRequest { success: (0..100).map(put).collect(), ..model::TxnRequest::default() };
+        member.handle().txn(Identity::default(), txn).await.expect("claims");
+    }
+    let shown = client.get(&format!("/v1/sessions/{session}")).await.expect(200);
+    let followed = follow(client, &session).await.expect("session").await.data;
+    assert_eq!([shown, followed].map(|state| state["claims"].as_array().map(Vec::len)), [Some(5000); 2]);
+    member.stop().await;
+}
+
+#[tokio::test]
 async fn a_claim_in_an_overlong_queue_is_unknown_and_the_stream_follows_the_others() {
     let member = Member::start().await;
     let client = member.client;

@@ -24,6 +24,14 @@ use crate::{DataSize, Fault};
 /// Maximum number of exempt keys that the check of a lease skips.
 const EXEMPT_KEYS_MAX: usize = 100;
 
+/// Maximum size to which its owner fills a lease.
+const SIZE_FOR_OWNER_MAX: DataSize = DataSize { keys: DataSize::USER_LEASE_KEYS_MAX, kib: DataSize::USER_KIB_MAX };
+
+/// Maximum size to which other clients fill a lease. It is far below the limits for the end of a session, so their data leaves the owner's later
+/// locks their `lock_delay`.
+const SIZE_FOR_OTHERS_MAX: DataSize = DataSize { keys: OTHERS_MAX, kib: OTHERS_MAX };
+const OTHERS_MAX: i64 = if cfg!(test) { 250 } else { 500 };
+
 /// The rights by which a client attaches keys to its own lease.
 const OWN_KEYS: [Right; 3] = [Right::Write, Right::TakePart, Right::Acknowledge];
 
@@ -287,16 +295,13 @@ impl LeaseTable {
             let sum = added.entry(event.kv.lease).or_default();
             *sum = *sum + DataSize::of(&event.kv) - attached.map(DataSize::of).unwrap_or_default();
         }
-        added.into_iter().try_for_each(|(id, added)| self.admit_to(id, added, identity))
-    }
-
-    /// Refuses to add data to a lease beyond these limits. Other clients can fill only half of a lease, so its owner always has room.
-    pub(crate) fn admit_to(&self, id: LeaseId, added: DataSize, identity: &Identity) -> Result<(), Rejection> {
-        let shares = if self.leases.get(&id).is_some_and(|lease| lease.is_of_another(identity)) { 2 } else { 1 };
-        let size = self.size(id) + added;
-        let fits = (added.keys <= 0 || size.keys <= DataSize::USER_LEASE_KEYS_MAX / shares)
-            && (added.kib <= 0 || size.kib <= DataSize::USER_KIB_MAX / shares);
-        if fits { Ok(()) } else { Err(Rejection::RequestTooLarge) }
+        let fits = |(id, added): (LeaseId, DataSize)| {
+            let is_of_another = self.leases.get(&id).is_some_and(|lease| lease.is_of_another(identity));
+            let (size, max) =
+                (self.size(id) + added, if is_of_another { SIZE_FOR_OTHERS_MAX } else { SIZE_FOR_OWNER_MAX });
+            (added.keys <= 0 || size.keys <= max.keys) && (added.kib <= 0 || size.kib <= max.kib)
+        };
+        if added.into_iter().all(fits) { Ok(()) } else { Err(Rejection::RequestTooLarge) }
     }
 
     /// Whether a key is attached to a lease.
