@@ -431,7 +431,7 @@ const BOUNDS: &[(&str, &str, &[&str])] = &[
         ],
     ),
     (
-        "data to which other clients fill a lease | 500 keys and 500 KiB",
+        "size of a lease when another client adds data | 500 keys and 500 KiB",
         "src/state/facts/lease/mod.rs",
         &["OTHERS_MAX: i64 = if cfg!(test) { 250 } else { 500 };"],
     ),

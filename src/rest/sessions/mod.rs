@@ -229,7 +229,13 @@ pub(crate) async fn keep_alive(
     let info = rest.handle.sessions().find_own(&caller, id.lease(), &namespace.session_record(id)).await;
     let info = info.map_err(Problem::of_read)?.ok_or_else(|| not_found(id))?;
     if let Some(ttl) = ttl.filter(|ttl| *ttl != info.ttl) {
-        rest.handle.leases().change_ttl(caller.identity(), id.lease(), ttl).await.map_err(Problem::of_write)?;
+        rest.handle.leases().change_ttl(caller.identity(), id.lease(), ttl).await.map_err(|error| match error {
+            Error::Rejected(denied @ Rejection::PermissionDenied) if !caller.owns(&info.owner) => Problem::new(
+                Kind::PermissionDenied,
+                format!("{denied}; only the owner of a session and root can change its TTL"),
+            ),
+            error => Problem::of_write(error),
+        })?;
     }
     let renewed = rest.handle.leases().keep_alive_for(&caller, id.lease()).await.map_err(Problem::of_write)?;
     let ttl = renewed.ok_or_else(|| not_found(id))?;

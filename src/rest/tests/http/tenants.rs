@@ -49,6 +49,19 @@ async fn each_tenant_pays_for_the_releases_that_it_holds() {
 }
 
 #[tokio::test]
+async fn an_admin_renews_another_clients_session_but_does_not_change_its_ttl() {
+    let issuer = crate::support::Issuer::of("default");
+    let member = secured(issuer.believed()).await;
+    let (svc, admin) = (User::of(&member, "svc").await, User::with(&member, issuer.token("admin", "locks:admin")));
+    let session = svc.call(Method::POST, "/v1/sessions", r#"{"ttl":"600s"}"#).await.expect(201);
+    let path = format!("/v1/sessions/{}/keepalive", session["id"].as_str().expect("an id"));
+    let refused = admin.call(Method::POST, &path, r#"{"ttl":"2s"}"#).await.problem(403, "permission-denied");
+    assert!(refused["detail"].as_str().expect("a text").ends_with("can change its TTL"), "{refused}");
+    assert_eq!(admin.call(Method::POST, &path, "").await.expect(200)["ttl"], "600s");
+    member.stop().await;
+}
+
+#[tokio::test]
 async fn a_session_is_used_renewed_followed_and_ended_by_its_tenant_alone() {
     let member = secured(None).await;
     let svc = User::of(&member, "svc").await;
