@@ -7,14 +7,17 @@ use std::sync::Arc;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
-use tokio_rustls::rustls::ClientConfig;
-use tokio_rustls::rustls::pki_types::ServerName;
+use tokio_rustls::rustls::crypto::CryptoProvider;
+use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
+use tokio_rustls::rustls::sign::{CertifiedKey, SingleCertAndKey};
+use tokio_rustls::rustls::{self, ClientConfig, InconsistentKeys};
 
 use crate::TlsError;
 use crate::error::unusable_pair;
 use crate::files::{authorities_of_machine, certificates, private_key, roots, usable_roots};
 use crate::policy::Policy;
 use crate::reloading::Reloading;
+use crate::trust_store::key_of_v1;
 use crate::verifiers::Servers;
 
 /// Servers that a client trusts.
@@ -85,7 +88,7 @@ impl Client {
     fn config(&self) -> Result<ClientConfig, TlsError> {
         let provider = self.policy.provider();
         let algorithms = provider.signature_verification_algorithms;
-        let builder = ClientConfig::builder_with_provider(provider)
+        let builder = ClientConfig::builder_with_provider(Arc::clone(&provider))
             .with_protocol_versions(&self.policy.versions())
             .map_err(|error| TlsError::Policy(error.to_string()))?;
         let trusted = match &self.trust {
@@ -95,12 +98,30 @@ impl Client {
         };
         let builder = builder.dangerous().with_custom_certificate_verifier(Arc::new(Servers { trusted, algorithms }));
         let mut config = match &self.identity {
-            Some((cert, key)) => builder
-                .with_client_auth_cert(certificates(cert)?, private_key(key)?)
-                .map_err(|error| unusable_pair(cert, key, error))?,
+            Some((cert, key)) => {
+                let identity = certified_key(certificates(cert)?, private_key(key)?, &provider);
+                let identity = identity.map_err(|error| unusable_pair(cert, key, error))?;
+                builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(identity)))
+            }
             None => builder.with_no_client_auth(),
         };
         config.alpn_protocols = self.protocols.iter().map(|name| name.as_bytes().to_vec()).collect();
         Ok(config)
     }
+}
+
+/// A chain with its private key. Unlike rustls, this function also accepts a certificate of X.509 v1, as etcd's clients do.
+fn certified_key(
+    chain: Vec<CertificateDer<'static>>,
+    key: PrivateKeyDer<'static>,
+    provider: &CryptoProvider,
+) -> Result<CertifiedKey, rustls::Error> {
+    let Some(public_key) = chain.first().and_then(key_of_v1) else {
+        return CertifiedKey::from_der(chain, key, provider);
+    };
+    let key = provider.key_provider.load_private_key(key)?;
+    if key.public_key().is_some_and(|of_key| of_key != public_key) {
+        return Err(InconsistentKeys::KeyMismatch.into());
+    }
+    Ok(CertifiedKey::new(chain, key))
 }

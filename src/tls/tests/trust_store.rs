@@ -205,8 +205,7 @@ async fn each_revocation_list_of_an_authority_counts() {
     }
 }
 
-/// Performs the handshake of a caller with a certificate of X.509 v1. Go's clients can use such a certificate, and
-/// those of rustls do not load it.
+/// Performs the handshake of a caller with a certificate of X.509 v1. The caller speaks only one `version` of TLS.
 async fn call_as_v1(callers: Callers, version: &'static SupportedProtocolVersion) -> io::Result<Option<String>> {
     let ours = Authority::new();
     let folder = Path::new("tests/v1");
@@ -236,4 +235,17 @@ async fn callers_may_show_a_certificate_of_x509_v1() {
         let refused = call_as_v1(callers(stranger.path("ca.pem")), version).await.expect_err("another authority");
         assert!(refused.to_string().contains("UnknownIssuer"), "{refused}");
     }
+}
+
+#[tokio::test]
+async fn our_client_shows_a_certificate_of_x509_v1_if_the_key_belongs_to_it() {
+    let ours = Authority::new();
+    ours.sign("server", 1, Validity::Now);
+    let callers =
+        Callers::Certified { trusted_ca: "tests/v1/ca.pem".into(), crl: None, allowed: Vec::new(), names_user: true };
+    let client = |key| Client { identity: Some(("tests/v1/anna.pem".into(), key)), ..ours.client(None) };
+    let name = connect(ours.server("server", callers), client("tests/v1/anna.key".into()), "localhost").await;
+    assert_eq!(name.expect("a handshake").as_deref(), Some("anna"));
+    let refused = crate::Connector::new(client(ours.path("server.key"))).expect_err("another key");
+    assert!(refused.to_string().contains("does not belong"), "{refused}");
 }
