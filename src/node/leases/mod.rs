@@ -103,8 +103,12 @@ impl Leases<'_> {
     /// # Errors
     ///
     /// As [`AccessControl::permit_renewal`](crate::AccessControl::permit_renewal); [`Unavailable`] when no leader answers in time.
+    /// [`Rejection::TooManyLeases`] if the lease belongs to another client, and the client has reached its own limit.
     pub async fn keep_alive_for(self, identity: &Identity, id: LeaseId) -> Result<Option<i64>, Error> {
         let context = self.handle.context();
+        if self.needs_charge(identity, id) {
+            Box::pin(self.charge(identity, id)).await?;
+        }
         // The keeper checks no rights. So this member checks them, after it has confirmed that its state is current. While authentication is
         // off here, it skips that confirmation, and the leader checks that authentication is still off.
         let here = |keeper: KeeperHandle| async move {
@@ -132,6 +136,25 @@ impl Leases<'_> {
             }
         };
         Ok(self.ask_authority(here, there).await??)
+    }
+
+    /// Whether a client other than root would renew another client's lease that does not count towards its own limit yet.
+    #[must_use]
+    pub fn needs_charge(self, identity: &Identity, id: LeaseId) -> bool {
+        !identity.user.is_empty()
+            && self.handle.context().reader.needs_charge(id, identity)
+            && !self.handle.is_root(identity)
+    }
+
+    /// Makes another client's lease count towards the limit of a client that renews it. The command repeats the TTL. The renewal reports
+    /// refusals other than the limit.
+    async fn charge(self, identity: &Identity, id: LeaseId) -> Result<(), Error> {
+        let is_renewable = self.is_renewable(identity, id) == Ok(true);
+        let Some(ttl) = self.handle.context().reader.lease_ttl(id).filter(|_| is_renewable) else { return Ok(()) };
+        match self.handle.propose(identity.clone(), Command::LeaseTtl { id, ttl }).await {
+            Ok(_) | Err(Error::Rejected(Rejection::LeaseNotFound | Rejection::PermissionDenied)) => Ok(()),
+            Err(error) => Err(error),
+        }
     }
 
     /// The index that this member has applied. Read it before the check of the rights, and pass it as [`checked_at`](consensus::LeaseAuthority).

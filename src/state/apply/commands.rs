@@ -136,7 +136,7 @@ impl Machine {
                 admitted.or_else(|refusal| self.auth.permit_root(identity).map_err(|_| refusal))?;
                 self.grant(group, granted).map_err(ReadError::from)
             }
-            Command::LeaseTtl { id, ttl } => self.change_ttl(group, id, ttl).map_err(ReadError::from),
+            Command::LeaseTtl { id, ttl } => self.change_ttl(group, identity, id, ttl).map_err(ReadError::from),
             Command::LeaseRevoke { id } => self.end_lease(group, id, expiry::delete),
             Command::LeaseExpire { id, owner, .. } | Command::LeaseShorten { id, owner, .. }
                 if self.shared.leases.read().info(id).is_some_and(|lease| lease.owner != owner) =>
@@ -399,11 +399,22 @@ impl Machine {
         Ok(Outcome::LeaseGranted { id, ttl })
     }
 
-    fn change_ttl(&mut self, group: &mut Group, id: LeaseId, ttl: i64) -> Result<Outcome, Rejection> {
+    fn change_ttl(
+        &mut self,
+        group: &mut Group,
+        client: &Identity,
+        id: LeaseId,
+        ttl: i64,
+    ) -> Result<Outcome, Rejection> {
         if ttl > LEASE_TTL_MAX {
             return Err(Rejection::LeaseTtlTooLarge);
         }
-        if !self.shared.leases.write().change_ttl(id, ttl) {
+        let mut leases = self.shared.leases.write();
+        if leases.needs_charge(id, client) && self.auth.permit_root(client).is_err() {
+            leases.admit_leases(client, 1)?;
+            leases.charge(id, &client.owner());
+        }
+        if !leases.change_ttl(id, ttl) {
             return Err(Rejection::LeaseNotFound);
         }
         group.leases.push(LeaseChange::TtlChanged { id, ttl });

@@ -35,7 +35,7 @@ pub(crate) fn permit(
         Command::LeaseGrant { id, .. } if is_taken(*id, identity) => Err(Rejection::LeaseExists),
         // Without a user the lease would have no owner.
         Command::LeaseGrant { .. } => auth.permit_user(identity),
-        Command::LeaseTtl { id, .. } => caller()?.may_change_ttl(leases, *id, budget),
+        Command::LeaseTtl { id, ttl } => caller()?.may_set_ttl(leases, *id, *ttl, budget),
         Command::LeaseRevoke { id } => caller()?.may_write_lease(leases, *id, budget),
         // The guards have a check of their own.
         Command::Guarded { command, .. } => permit(auth, leases, identity, command, budget),
@@ -69,10 +69,10 @@ impl Caller<'_> {
         if put.prev_kv { self.rights.may_with_key(Right::Read, &put.key) } else { Ok(()) }
     }
 
-    /// Checks the right to change a TTL. The right to the present keys is not enough, because the TTL also applies to the owner's later keys.
-    fn may_change_ttl(self, leases: &RwLock<LeaseTable>, id: LeaseId, budget: &Budget) -> Result<(), Rejection> {
+    /// Checks the right to set a TTL. The right to the present keys is not enough for a different TTL, because the TTL also applies to the owner's later keys.
+    fn may_set_ttl(self, leases: &RwLock<LeaseTable>, id: LeaseId, ttl: i64, budget: &Budget) -> Result<(), Rejection> {
         self.may_use_lease(leases, id, budget)?;
-        leases.read().permit_owner(id, self.identity, self.rights)
+        leases.read().permit_ttl(id, ttl, self.identity, self.rights)
     }
 
     /// Checks that the caller may use a lease as its own, and attach its keys to it.

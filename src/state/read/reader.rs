@@ -330,6 +330,12 @@ impl Reader {
         self.shared.load().leases.read().is_foreign(id, identity)
     }
 
+    /// Whether a lease belongs to another client, and does not count towards the limit of `identity`.
+    #[must_use]
+    pub fn needs_charge(&self, id: LeaseId, identity: &Identity) -> bool {
+        self.shared.load().leases.read().needs_charge(id, identity)
+    }
+
     /// Whether a key is attached to a lease.
     #[must_use]
     pub fn is_attached(&self, id: LeaseId, key: &[u8]) -> bool {

@@ -484,3 +484,17 @@ fn a_recipe_of_another_client_is_refused_only_if_it_enlarges_a_full_lease() {
     };
     assert_eq!([proclaim(1), proclaim(251)], [None, Some(Rejection::RequestTooLarge)]);
 }
+
+#[test]
+fn a_lease_counts_towards_the_limit_of_another_client_that_repeats_its_ttl() {
+    let mut rig = secured();
+    let (owner, other) = (writer_of("owner", ["/shared/"]), writer_of("other", ["/shared/"]));
+    for lease in 1..=201 {
+        run(&mut rig, &owner, grant(lease)).unwrap();
+        run(&mut rig, &owner, put_leased(&format!("/shared/{lease}"), lease)).unwrap();
+        let id = LeaseId::new(lease);
+        let repeat = Command::LeaseTtl { id, ttl: rig.reader().lease_ttl(id).unwrap() };
+        assert_eq!(run(&mut rig, &other, repeat).err(), (lease == 201).then_some(Rejection::TooManyLeases));
+        assert_eq!(rig.reader().needs_charge(id, &other), lease == 201);
+    }
+}

@@ -62,6 +62,22 @@ async fn an_admin_renews_another_clients_session_but_does_not_change_its_ttl() {
 }
 
 #[tokio::test]
+async fn a_keepalive_charges_another_clients_session_to_its_sender() {
+    let issuer = crate::support::Issuer::of("default");
+    let member = secured(issuer.believed()).await;
+    let (svc, owner) = (User::of(&member, "svc").await, User::with(&member, issuer.token("owner", "locks:acquire")));
+    let session = owner.call(Method::POST, "/v1/sessions", r#"{"ttl":"600s"}"#).await.expect(201);
+    let (id, handle) = (session["id"].as_str().expect("an id"), member.handle());
+    let lease = model::LeaseId::new(i64::from_str_radix(id, 16).expect("a number"));
+    let identity = handle.auth().identify(svc.token.strip_prefix("Bearer ")).await.expect("a user");
+    assert!(handle.leases().needs_charge(&identity, lease));
+    svc.call(Method::POST, &format!("/v1/sessions/{id}/keepalive"), "").await.expect(200);
+    assert!(!handle.leases().needs_charge(&identity, lease));
+    drop(handle);
+    member.stop().await;
+}
+
+#[tokio::test]
 async fn a_session_is_used_renewed_followed_and_ended_by_its_tenant_alone() {
     let member = secured(None).await;
     let svc = User::of(&member, "svc").await;

@@ -1,5 +1,5 @@
-//! The limit of leases per client. A lease counts towards the limit of its owner, until another client attaches a key to it. The owner may have no
-//! right to that key, and then cannot revoke the lease.
+//! The limit of leases per client. A lease counts towards the limit of its owner, until another client attaches a key to it or renews it.
+//! Otherwise that client could keep the owner's unused leases alive, and so fill the owner's limit.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -55,16 +55,18 @@ impl LeaseTable {
         if fits { Ok(()) } else { Err(Rejection::TooManyLeases) }
     }
 
+    /// Whether a lease belongs to another client, and is not charged to `client` yet.
+    pub(crate) fn needs_charge(&self, id: LeaseId, client: &Identity) -> bool {
+        let is_of_another = |lease: &Lease| lease.is_of_another(client) && lease.charged_client() != client.owner();
+        !client.user.is_empty() && self.leases.get(&id).is_some_and(is_of_another)
+    }
+
     /// The leases of other clients to which `client` attaches keys with these events, unless they are already charged to it.
     pub(crate) fn leases_to_charge(&self, events: &[Event], client: &Identity) -> BTreeSet<LeaseId> {
         let is_charged = |Event { kv, previous, .. }: &&Event| {
             let is_attached = kv.lease.is_some() && previous.as_ref().is_none_or(|previous| previous.lease != kv.lease);
-            let is_of_another = |lease: &Lease| {
-                lease.is_of_another(client)
-                    && lease.charged_client() != client.owner()
-                    && !lease.is_attached_by_member(&kv.key, kv.lease)
-            };
-            is_attached && !client.user.is_empty() && self.leases.get(&kv.lease).is_some_and(is_of_another)
+            let is_of_client = |lease: &Lease| !lease.is_attached_by_member(&kv.key, kv.lease);
+            is_attached && self.needs_charge(kv.lease, client) && self.leases.get(&kv.lease).is_some_and(is_of_client)
         };
         events.iter().filter(is_charged).map(|event| event.kv.lease).collect()
     }

@@ -73,7 +73,7 @@ struct Lease {
     /// See [`LeaseInfo::key`].
     key: Option<Bytes>,
     owner: Box<str>,
-    /// The last [client](Identity::owner) other than the owner and root that has attached a key. Empty if there is none.
+    /// The last [client](Identity::owner) other than the owner and root that has attached a key or renewed the lease. Empty if there is none.
     charged_to: Box<str>,
     is_chosen: bool,
     /// See [`Reader::lease_granted_at`](crate::Reader::lease_granted_at). It is only in memory, so no command may depend on it.
@@ -338,9 +338,16 @@ impl LeaseTable {
         if self.is_foreign(id, identity) { Err(Rejection::LeaseNotFound) } else { Ok(()) }
     }
 
-    /// Refuses a client other than the owner of a lease and root. A deleted user counts as an owner.
-    pub(crate) fn permit_owner(&self, id: LeaseId, identity: &Identity, rights: &Rights) -> Result<(), Rejection> {
-        let is_refused = !rights.is_all() && self.leases.get(&id).is_some_and(|lease| lease.is_of_another(identity));
+    /// Refuses a different TTL to a client other than the owner of a lease and root. A deleted user counts as an owner.
+    pub(crate) fn permit_ttl(
+        &self,
+        id: LeaseId,
+        ttl: i64,
+        identity: &Identity,
+        rights: &Rights,
+    ) -> Result<(), Rejection> {
+        let is_changed_by_another = |lease: &Lease| lease.ttl != ttl && lease.is_of_another(identity);
+        let is_refused = !rights.is_all() && self.leases.get(&id).is_some_and(is_changed_by_another);
         if is_refused { Err(Rejection::PermissionDenied) } else { Ok(()) }
     }
 
