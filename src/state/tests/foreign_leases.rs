@@ -366,7 +366,8 @@ fn the_records_of_the_namespace_of_etcds_prefixes_give_no_right_to_a_session() {
     let [owner, neighbour] = ["owner", "neighbour"].map(|name| writer_of(name, ["/-/", "/a/"]));
     let (stranger, admin) = (writer_of("stranger", ["/-/", "/b/"]), subject("admin", &READ_WRITE, ""));
     run(&mut rig, &owner, Command::Recipe(recipes::Command::from(session("-", 1)).encode())).unwrap();
-    for attack in [put("/-/_sessions/2", "{}"), put_leased("/b/k", 1), revoke(1), delete("/-/", "/-0")] {
+    let change_ttl = Command::LeaseTtl { id: LeaseId::new(1), ttl: 2 };
+    for attack in [change_ttl, put("/-/_sessions/2", "{}"), put_leased("/b/k", 1), revoke(1), delete("/-/", "/-0")] {
         assert_eq!(run(&mut rig, &stranger, attack), Err(Rejection::PermissionDenied));
     }
     run(&mut rig, &admin, put("/-/_sessions/2", "{}")).unwrap();
