@@ -84,7 +84,7 @@ pub use memory_budget::{Exceeded, MemoryBudget, MemoryReservation};
 pub use metrics::Metrics;
 pub use permission_watch::PermissionWatch;
 pub use range_stream::{RangeEnd, RangePart, RangeStream};
-pub use state::{LeaseInfo, Outcome, RevisionBump, Tenant};
+pub use state::{DataSize, LeaseInfo, Outcome, RevisionBump, Tenant};
 pub use sub_handles::{
     AccessControl, Barriers, Cluster, Elections, Leases, Locks, Maintenance, Namespaces, Queues, Sessions,
 };

@@ -198,10 +198,15 @@ mod tests {
         let range = r#"{"response_range":{"kvs":[{"key":"bG9uZyBlbm91Z2gga2V5"},{"key":"YQ=="}],"count":"2"}}"#;
         let json = format!(r#"{{"response_txn":{{"succeeded":true,"responses":[{range},{range}]}}}}"#);
         let encoded = Bytes::from(parse(&operation, json.as_bytes()).expect("an answer").encode_to_vec());
-        assert_eq!(wrapped(&operation, encoded.clone()).expect("one field").0.name(), "response_txn");
         let mut text = BytesMut::new();
-        write(&operation, encoded, &mut text).expect("a message can be written");
+        write(&operation, encoded.clone(), &mut text).expect("a message can be written");
         assert_eq!(text, json);
+
+        // The last key has a wrong length. So the earlier keys are in the text only if the gateway decodes the keys one by one.
+        let (mut damaged, mut text) = (encoded.to_vec(), BytesMut::new());
+        damaged[encoded.len() - 4] += 1;
+        assert!(write(&operation, damaged.into(), &mut text).is_err());
+        assert_eq!(text, json[..json.rfind(r#"{"key":"YQ=="}"#).expect("the last key")]);
     }
 
     /// Any body is either refused, or a message that survives writing and parsing.

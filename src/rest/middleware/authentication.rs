@@ -39,11 +39,7 @@ where
     }
     let mut response = next(request).await;
     let problem = response.extensions_mut().get_mut::<Problem>();
-    // A handler names the cause itself if no further permission would help.
-    let has_no_cause = |problem: &&mut Problem| {
-        problem.kind() == Kind::PermissionDenied && problem.detail() == model::Rejection::PermissionDenied.to_string()
-    };
-    let Some(problem) = problem.filter(has_no_cause) else { return response };
+    let Some(problem) = problem.filter(|problem| problem.lacks_permission()) else { return response };
     let required = match problem.facts_mut().missing.take() {
         // The caller may not read a lock of `If-Lock`, which the path does not name.
         Some(lock) => Some((Callers::Readers, lock)),

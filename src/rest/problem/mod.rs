@@ -12,7 +12,7 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use axum::response::{IntoResponse, Response};
-use model::Revision;
+use model::{Rejection, Revision};
 use recipes::names::InvalidName;
 use serde::Serialize;
 use utoipa::ToSchema;
@@ -34,6 +34,8 @@ struct Content {
     detail: String,
     retry_after: Option<Duration>,
     revision: Option<Revision>,
+    /// Whether `detail` names the cause of a refusal.
+    names_cause: bool,
     facts: Facts,
 }
 
@@ -111,8 +113,20 @@ pub(crate) struct ProblemDocument {
 impl Problem {
     /// A problem of `kind`; `detail` describes this occurrence.
     pub(crate) fn new(kind: Kind, detail: impl Into<String>) -> Self {
-        let facts = Facts::default();
-        Self(Box::new(Content { kind, detail: detail.into(), retry_after: None, revision: None, facts }))
+        let (detail, facts) = (detail.into(), Facts::default());
+        Self(Box::new(Content { kind, detail, retry_after: None, revision: None, names_cause: false, facts }))
+    }
+
+    /// A refusal that no further permission would avoid.
+    pub(crate) fn denied_because(cause: &str) -> Self {
+        let mut problem = Self::new(Kind::PermissionDenied, format!("{}; {cause}", Rejection::PermissionDenied));
+        problem.0.names_cause = true;
+        problem
+    }
+
+    /// Whether this is a refusal that a further permission would avoid.
+    pub(crate) fn lacks_permission(&self) -> bool {
+        self.0.kind == Kind::PermissionDenied && !self.0.names_cause
     }
 
     /// An invalid request.
@@ -165,7 +179,7 @@ impl Problem {
 
     /// Its document for the answer to request `request_id`. `revision` counts unless the problem has a revision of its own.
     pub(crate) fn into_document(self, request_id: String, revision: Revision) -> ProblemDocument {
-        let Content { kind, detail, retry_after, revision: seen_at, facts } = *self.0;
+        let Content { kind, detail, retry_after, revision: seen_at, facts, .. } = *self.0;
         ProblemDocument {
             r#type: kind.type_uri(),
             title: kind.title(),

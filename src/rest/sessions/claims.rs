@@ -15,7 +15,8 @@ use crate::request::resource::{Resource, claim_of_key, claimed_verbatim};
 use crate::state::ReadAt;
 
 /// Maximum number of claims in the document of a session, and in its stream. Only root can attach so many keys to a lease.
-pub(crate) const CLAIMS_MAX: usize = 6000;
+#[expect(clippy::cast_possible_truncation, reason = "a small positive constant")]
+pub(crate) const CLAIMS_MAX: usize = node::DataSize::USER_LEASE_KEYS_MAX as usize + 1000;
 
 /// A session's claim on a lock, or its candidacy in an election.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]

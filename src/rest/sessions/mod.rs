@@ -230,10 +230,9 @@ pub(crate) async fn keep_alive(
     let info = info.map_err(Problem::of_read)?.ok_or_else(|| not_found(id))?;
     if let Some(ttl) = ttl.filter(|ttl| *ttl != info.ttl) {
         rest.handle.leases().change_ttl(caller.identity(), id.lease(), ttl).await.map_err(|error| match error {
-            Error::Rejected(denied @ Rejection::PermissionDenied) if !caller.owns(&info.owner) => Problem::new(
-                Kind::PermissionDenied,
-                format!("{denied}; only the owner of a session and root can change its TTL"),
-            ),
+            Error::Rejected(Rejection::PermissionDenied) if !caller.owns(&info.owner) => {
+                Problem::denied_because("only the owner of a session and root can change its TTL")
+            }
             error => Problem::of_write(error),
         })?;
     }

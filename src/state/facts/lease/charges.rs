@@ -8,7 +8,7 @@ use model::{Event, Identity, LeaseId, Rejection};
 use recipes::names::notified_session;
 use recipes::sync::candidates_for;
 
-use super::{Lease, LeaseTable};
+use super::{Lease, LeaseTable, attaches_key};
 
 /// Maximum number of leases of a user other than root, or of a subject with all its tokens.
 const USER_LEASES_MAX: usize = if cfg!(test) { 200 } else { 200_000 };
@@ -63,12 +63,11 @@ impl LeaseTable {
 
     /// The leases of other clients to which `client` attaches keys with these events, unless they are already charged to it.
     pub(crate) fn leases_to_charge(&self, events: &[Event], client: &Identity) -> BTreeSet<LeaseId> {
-        let is_charged = |Event { kv, previous, .. }: &&Event| {
-            let is_attached = kv.lease.is_some() && previous.as_ref().is_none_or(|previous| previous.lease != kv.lease);
+        let is_charged = |Event { kv, .. }: &&Event| {
             let is_of_client = |lease: &Lease| !lease.is_attached_by_member(&kv.key, kv.lease);
-            is_attached && self.needs_charge(kv.lease, client) && self.leases.get(&kv.lease).is_some_and(is_of_client)
+            self.needs_charge(kv.lease, client) && self.leases.get(&kv.lease).is_some_and(is_of_client)
         };
-        events.iter().filter(is_charged).map(|event| event.kv.lease).collect()
+        events.iter().filter(|event| attaches_key(event)).filter(is_charged).map(|event| event.kv.lease).collect()
     }
 
     /// Counts a lease towards the limit of this [client](Identity::owner) from now on.

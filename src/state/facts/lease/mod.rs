@@ -177,6 +177,11 @@ fn namespace(key: &[u8]) -> Option<&[u8]> {
     namespace_of(key).map(|(name, _)| name)
 }
 
+/// Whether an event attaches its key to a lease that did not have the key.
+fn attaches_key(Event { kv, previous, .. }: &Event) -> bool {
+    kv.lease.is_some() && previous.as_ref().is_none_or(|previous| previous.lease != kv.lease)
+}
+
 fn may_write_all(rights: &Rights) -> bool {
     rights.may(Right::Write, &KeyRange::prefix(Bytes::new())).is_ok()
 }

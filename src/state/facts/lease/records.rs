@@ -8,7 +8,7 @@ use model::{Event, EventKind, Identity, KeyRange, KeyValue, LeaseId, Rejection, 
 use recipes::names::{Namespace, VERBATIM_NAMESPACE, notified_session, prefix_of_verbatim_meta};
 use recipes::{ClaimRecord, SESSION_RECORDS, contender_key, is_session_record, lists_keys};
 
-use super::{LeaseTable, is_verbatim, may_write_all, namespace};
+use super::{LeaseTable, attaches_key, is_verbatim, may_write_all, namespace};
 use crate::budget::Budget;
 
 /// Number of bytes of a claim's record whose parsing adds 1 to the cost of a command.
@@ -51,10 +51,8 @@ impl LeaseTable {
         rights: &Rights,
     ) -> Result<(), Rejection> {
         let mut attached = BTreeMap::<LeaseId, Vec<&Bytes>>::new();
-        for Event { kv, previous, .. } in events {
-            if kv.lease.is_some() && previous.as_ref().is_none_or(|previous| previous.lease != kv.lease) {
-                attached.entry(kv.lease).or_default().push(&kv.key);
-            }
+        for Event { kv, .. } in events.iter().filter(|event| attaches_key(event)) {
+            attached.entry(kv.lease).or_default().push(&kv.key);
         }
         for (id, added) in attached {
             // The keys of a namespace are adjacent, so the first key and the last key stand for all.
