@@ -70,7 +70,7 @@ impl From<ClusterState> for node::ClusterState {
 pub(crate) enum LogFormat {
     /// Text, coloured on a terminal.
     Console,
-    /// A JSON object per line.
+    /// A JSON object per line, with etcd's keys level, ts and msg.
     Json,
 }
 

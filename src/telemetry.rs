@@ -1,12 +1,17 @@
 //! Log output: level, format and destinations.
 
+use std::fmt;
 use std::fs::{File, OpenOptions};
 use std::io::{self, IsTerminal, Write};
 
 use anyhow::{Context, Result, ensure};
+use serde_json::{Map, Value};
+use tracing::{Event, Subscriber};
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::filter::LevelFilter;
-use tracing_subscriber::fmt::MakeWriter;
+use tracing_subscriber::fmt::format::{Format, Json, JsonFields, Writer};
+use tracing_subscriber::fmt::{FmtContext, FormatEvent, MakeWriter};
+use tracing_subscriber::registry::LookupSpan;
 
 use crate::config::LogFormat;
 
@@ -41,7 +46,7 @@ pub(crate) fn start(level: &str, format: LogFormat, outputs: &[String]) -> Resul
     let lines = tracing_subscriber::fmt().with_env_filter(filter(level)?).with_writer(outputs);
     match format {
         LogFormat::Json => {
-            let lines = lines.json().flatten_event(true).with_filter_reloading();
+            let lines = lines.json().flatten_event(true).map_event_format(EtcdKeys).with_filter_reloading();
             let handle = lines.reload_handle();
             lines.init();
             Ok(Level(Box::new(move |filter| Ok(handle.reload(filter)?))))
@@ -67,6 +72,29 @@ fn filter(level: &str) -> Result<EnvFilter> {
         );
     }
     EnvFilter::try_new(format!("{QUIET},{level}")).with_context(|| format!("--log-level {level:?}"))
+}
+
+/// JSON lines with etcd's keys `level`, `ts` and `msg`, so that log collectors need no new rules.
+struct EtcdKeys(Format<Json>);
+
+impl<S: Subscriber + for<'a> LookupSpan<'a>> FormatEvent<S, JsonFields> for EtcdKeys {
+    fn format_event(
+        &self,
+        context: &FmtContext<'_, S, JsonFields>,
+        mut writer: Writer<'_>,
+        event: &Event<'_>,
+    ) -> fmt::Result {
+        let mut text = String::new();
+        self.0.format_event(context, Writer::new(&mut text), event)?;
+        let fields: Map<String, Value> = serde_json::from_str(&text).map_err(|_invalid| fmt::Error)?;
+        let as_in_etcd = |(key, value): (String, Value)| match key.as_str() {
+            "level" => (key, event.metadata().level().as_str().to_ascii_lowercase().into()),
+            "timestamp" => ("ts".to_owned(), value),
+            "message" => ("msg".to_owned(), value),
+            _ => (key, value),
+        };
+        writeln!(writer, "{}", Value::Object(fields.into_iter().map(as_in_etcd).collect()))
+    }
 }
 
 /// Destinations of log lines. Each line goes to all of them.
