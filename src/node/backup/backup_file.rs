@@ -1,8 +1,9 @@
 //! The file of a backup, as `Maintenance.Snapshot` streams it and `quorate snapshot` reads it.
 //!
 //! ```text
-//! file     = magic:8 (= "quorsnap") format:u32 (= 1) frame* end padding checksum:32
-//! frame    = length:u32 (1 to 262144) piece           a piece of the state, in the form that one member sends another
+//! file     = magic:8 (= "quorsnap") format:u32 (= 2) frame* end padding checksum:32
+//! frame    = length:u32 (not 0) block                 an LZ4 block with one piece
+//! piece    = up to 262144 bytes of the state, in the form that one member sends another
 //! end      = 0:u32
 //! padding  = zeros, until all before the checksum is a multiple of 512 bytes: clients detect the checksum by this
 //! checksum = SHA-256 of all before it                 integers are big-endian
@@ -13,15 +14,19 @@
 use std::io::{self, Read};
 
 use bytes::{BufMut, Bytes, BytesMut};
+use lz4_flex::block;
 use sha2::{Digest, Sha256};
 use state::{Export, Fault};
 use thiserror::Error;
 
 const MAGIC: &[u8; 8] = b"quorsnap";
-const FORMAT: u32 = 1;
+const FORMAT: u32 = 2;
 
 /// Largest piece in bytes: small enough for the message limit of any gRPC client, large enough for few of them.
 const CHUNK_BYTES_MAX: usize = 256 * 1024;
+
+/// Largest compressed piece in bytes.
+const FRAME_BYTES_MAX: usize = block::get_maximum_output_size(CHUNK_BYTES_MAX);
 
 /// Block size of the file before its checksum, in bytes (etcd's figure).
 const BLOCK_BYTES: u64 = 512;
@@ -95,9 +100,10 @@ impl Encoder {
     }
 
     fn frame(&mut self, piece: &[u8]) -> Bytes {
-        let mut part = BytesMut::with_capacity(4 + piece.len());
-        part.put_u32(u32::try_from(piece.len()).expect("a piece is no larger than was asked for"));
-        part.put_slice(piece);
+        let compressed = block::compress(piece);
+        let mut part = BytesMut::with_capacity(4 + compressed.len());
+        part.put_u32(u32::try_from(compressed.len()).expect("a piece is no larger than was asked for"));
+        part.put_slice(&compressed);
         self.put(part)
     }
 
@@ -169,12 +175,13 @@ impl<R: Read> Decoder<R> {
         if length == 0 {
             return Ok(None);
         }
-        if length > CHUNK_BYTES_MAX {
+        if length > FRAME_BYTES_MAX {
             return Err(BackupError::Damaged("a piece is longer than any can be"));
         }
-        let mut piece = BytesMut::zeroed(length);
-        self.fill(&mut piece)?;
-        Ok(Some(piece.freeze()))
+        let mut compressed = vec![0; length];
+        self.fill(&mut compressed)?;
+        let piece = block::decompress(&compressed, CHUNK_BYTES_MAX);
+        Ok(Some(piece.map_err(|_invalid| BackupError::Damaged("a piece is not valid LZ4"))?.into()))
     }
 
     /// Reads and checks the end of the file, after the last piece. Returns the checksum and the length of the file.
@@ -217,4 +224,4 @@ fn padding(length: u64) -> usize {
     usize::try_from(length.next_multiple_of(BLOCK_BYTES) - length).expect("less than a block")
 }
 
-const _: () = assert!(CHUNK_BYTES_MAX < u32::MAX as usize, "the length of a piece has four bytes");
+const _: () = assert!(FRAME_BYTES_MAX < u32::MAX as usize, "the length of a piece has four bytes");

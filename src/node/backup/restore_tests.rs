@@ -126,6 +126,19 @@ async fn a_backup_is_of_one_revision_while_writes_go_on() {
     after.stop().await.unwrap();
 }
 
+/// The store has each value twice: as the newest version and as an event.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_backup_of_text_is_smaller_than_its_values() {
+    let folder = tempfile::tempdir().unwrap();
+    let (file, node) = (folder.path().join("saved"), start(folder.path().join("before")).await);
+    let value: String = (0..10_000).map(|number| format!(r#"{{"name":"pod-{number}","phase":"Running"}}"#)).collect();
+    put(&node.handle(), "k", &value, LeaseId::NONE).await;
+    save(&node.handle(), &file).await;
+    node.stop().await.unwrap();
+    let status = inspect(&file).unwrap();
+    assert!(status.keys == 1 && status.bytes < value.len() as u64, "{status:?}");
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_backup_that_is_not_whole_is_refused_and_nothing_is_made() {
     let (folder, file) = saved().await;

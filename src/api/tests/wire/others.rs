@@ -2,7 +2,7 @@
 
 use http::uri::PathAndQuery;
 use model::MemberId;
-use proto::etcdserverpb::{HashKvRequest, MemberListRequest, PutRequest, SnapshotRequest, StatusRequest};
+use proto::etcdserverpb::{HashKvRequest, MemberListRequest, SnapshotRequest, StatusRequest};
 use tonic::client::Grpc;
 use tonic::{Code, Request};
 use tonic_health::pb::HealthCheckRequest;
@@ -14,7 +14,7 @@ use tonic_reflection::pb::v1::server_reflection_client::ServerReflectionClient;
 use tonic_reflection::pb::v1::server_reflection_request::MessageRequest;
 use tonic_reflection::pb::v1::server_reflection_response::MessageResponse;
 
-use crate::support::{CLUSTER_ID, MEMBER_ID, Member, assert_refused, put};
+use crate::support::{CLUSTER_ID, MEMBER_ID, Member, assert_refused, large, put};
 
 #[tokio::test]
 async fn the_member_lists_itself() {
@@ -81,10 +81,6 @@ async fn the_header_of_a_checksum_names_the_revision_hashed() {
     }
     writer.abort();
     member.stop().await;
-}
-
-fn large(key: &'static str) -> PutRequest {
-    PutRequest { value: "v".repeat(1 << 20).into(), ..put(key, "") }
 }
 
 #[tokio::test]

@@ -1,5 +1,6 @@
 //! A member on a free port of the loopback interface, and its clients.
 
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -232,4 +233,11 @@ pub(crate) fn put(key: &'static str, value: &'static str) -> PutRequest {
 pub(crate) fn assert_refused<T: std::fmt::Debug>(answer: Result<T, Status>, code: Code, text: &str) {
     let status = answer.expect_err("a refusal");
     assert_eq!((status.code(), status.message()), (code, text));
+}
+
+/// A put of 1 MiB that no compression can shrink.
+pub(crate) fn large(key: &'static str) -> PutRequest {
+    let hasher = BuildHasherDefault::<DefaultHasher>::default();
+    let value = (0..1 << 17).flat_map(|number| hasher.hash_one((key, number)).to_be_bytes());
+    PutRequest { value: value.collect(), ..put(key, "") }
 }
