@@ -81,6 +81,15 @@ fn every_flag_and_variable_that_is_told_of_is_there() {
 }
 
 #[test]
+fn our_deployments_on_several_machines_have_a_cluster_secret() {
+    for file in ["compose/compose.yaml", "kubernetes/statefulset.yaml", "systemd/quorate.env.example"] {
+        let text = std::fs::read_to_string(format!("deploy/{file}")).expect("a file");
+        let mut settings = text.lines().map(|line| line.trim().trim_start_matches("- name: "));
+        assert!(settings.any(|line| line.starts_with("QUORATE_CLUSTER_SECRET_FILE")), "{file}");
+    }
+}
+
+#[test]
 fn every_link_leads_somewhere() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let others = [

@@ -1,5 +1,6 @@
 //! Tests with real processes and real clients. They start, kill, stop and restart the compiled program, and use it over the network.
 
+mod certificates;
 #[path = "../checker/mod.rs"]
 mod checker;
 #[path = "../checker/tests.rs"]
@@ -22,6 +23,7 @@ mod interrupts;
 mod kill;
 mod library;
 mod memory;
+mod moving_in;
 mod restore;
 mod settings;
 mod start;

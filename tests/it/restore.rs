@@ -75,6 +75,8 @@ async fn three_members_are_restored_from_one_file() {
     let status = Command::new(&etcdctl).args(["--endpoints=x", "snapshot", "status", name, "-w", "json"]).output();
     let said = String::from_utf8_lossy(&status.expect("the binary runs").stdout).into_owned();
     assert!(said.contains(r#""revision":4,"totalKey":1,"#), "{said}");
+    let table = String::from_utf8_lossy(&snapshot(&["status", name, "-w", "table"]).stdout).into_owned();
+    assert!(table.contains("| REVISION | TOTAL KEYS |") && table.contains("|        4 |          1 |"), "{table}");
     // A mounted volume has this folder.
     std::fs::create_dir_all(folder.path().join("a/lost+found")).expect("a folder");
 
@@ -85,10 +87,16 @@ async fn three_members_are_restored_from_one_file() {
         let url = format!("http://127.0.0.1:{port}");
         let data = folder.path().join(member);
         let identity = ["--name", member, "--initial-cluster", &list, "--initial-advertise-peer-urls", &url];
-        let identity = [&identity[..], &["--initial-cluster-token", "after"]].concat();
-        let place = ["restore", name, "--data-dir", data.to_str().expect("text")];
+        let mut identity = [&identity[..], &["--initial-cluster-token", "after"]].concat();
+        let wal = folder.path().join("wal-of-c");
+        if member == "c" {
+            identity.extend(["--wal-dir", wal.to_str().expect("text")]);
+        }
+        let place = ["restore", name, "--skip-hash-check", "--data-dir", data.to_str().expect("text")];
         let restored = snapshot(&[&place[..], &identity].concat());
-        assert!(restored.status.success(), "{restored:?}");
+        let said = String::from_utf8_lossy(&restored.stdout);
+        assert!(restored.status.success() && said.contains(&format!("at revision {RESTORED} ")), "{restored:?}");
+        assert_eq!(wal.exists(), member == "c");
         let flags: Vec<String> = identity
             .iter()
             .map(|flag| (*flag).to_owned())

@@ -21,6 +21,8 @@ pub(crate) struct Server {
     pub(crate) url: String,
     /// File with the member's log, for failed tests.
     log: PathBuf,
+    /// The socket that stands in for systemd.
+    notifications: UnixDatagram,
 }
 
 impl Server {
@@ -38,7 +40,7 @@ impl Server {
         ready.set_read_timeout(Some(Duration::from_millis(100))).expect("a timeout");
         let mut process = command
             .env("NOTIFY_SOCKET", &notify)
-            .stdout(Stdio::null())
+            .stdout(said.try_clone().expect("a second handle"))
             .stderr(said)
             .spawn()
             .expect("the binary starts");
@@ -57,7 +59,7 @@ impl Server {
         let message = String::from_utf8_lossy(&message[..length]);
         let urls = message.strip_prefix("READY=1\nSTATUS=serves ").expect("what systemd waits for");
         let url = urls.trim().split(',').next().unwrap_or_default().to_owned();
-        Self { process, url, log }
+        Self { process, url, log, notifications: ready }
     }
 
     /// Returns the process id.
@@ -92,7 +94,10 @@ impl Server {
         self.signal("-TERM");
         let status = wait(&mut self.process);
         assert!(status.success(), "the member ended with {status}");
-        asked.elapsed()
+        let (took, mut message) = (asked.elapsed(), [0; 1024]);
+        let length = self.notifications.recv(&mut message).expect("a message for systemd");
+        assert_eq!(String::from_utf8_lossy(&message[..length]).trim(), "STOPPING=1");
+        took
     }
 
     /// Waits until the member has ended by itself. Returns its exit status.

@@ -23,6 +23,11 @@ fn the_log_level_follows_the_file_at_a_hang_up() {
         assert!(begun.elapsed() < PATIENCE, "the member did not read its settings again: {}", server.said());
         std::thread::sleep(Duration::from_millis(20));
     }
+    let log = server.said();
+    let line = log.lines().find(|line| line.contains("settings reloaded")).expect("the line");
+    let line: serde_json::Value = serde_json::from_str(line).expect("the format stays");
+    assert!(log.starts_with('{') && !log.contains("Try, from another terminal"), "a banner in a file: {log}");
+    assert!(line["level"] == "info" && line["ts"].is_string() && line["msg"].is_string(), "not etcd's keys: {line}");
 }
 
 #[test]

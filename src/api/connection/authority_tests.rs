@@ -42,6 +42,7 @@ fn authorities_of_go_become_names_of_the_same_length() {
         ("%2Frun%2Fetcd.sock", "-2Frun-2Fetcd.sock"),
         ("my etcd", "my-etcd"),
         ("fe80::1", "fe80--1"),
+        ("a:1,b:1", "a-1-b-1"),
         ("müller", "m--ller"),
     ] {
         for is_coded in [false, true] {

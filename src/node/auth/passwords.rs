@@ -166,6 +166,17 @@ mod tests {
         assert_eq!(check(long, hash_of_none).await, Err(Rejection::AuthFailed.into()));
     }
 
+    /// A quick refusal would reveal that the user exists. No processor computes bcrypt of cost 10 within the bound.
+    #[tokio::test]
+    async fn a_password_that_is_too_long_costs_the_same_work() {
+        let passwords = Passwords::new("10".parse().unwrap(), Execution::Threads);
+        for hash in [Some(passwords.hash(String::new()).await.unwrap()), None] {
+            let begun = std::time::Instant::now();
+            passwords.check("x".repeat(PASSWORD_BYTES_MAX + 1), hash, LoginPriority::High).await.unwrap_err();
+            assert!(begun.elapsed().as_millis() >= 5);
+        }
+    }
+
     #[tokio::test]
     async fn only_so_many_wait() {
         let passwords = passwords();

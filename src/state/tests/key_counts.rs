@@ -77,6 +77,17 @@ fn an_older_revision_has_the_count_of_its_time() {
     }
 }
 
+#[test]
+fn a_page_of_an_older_revision_does_not_read_the_keys_behind_it() {
+    for mut rig in Rig::both() {
+        let before = rig.apply((0..300).map(|n| put(&format!("k{n:03}"), "v"))).batch.revision;
+        rig.flush();
+        rig.put("k300", "v");
+        let page = rig.reader().range_within(&read("k", "l").with_limit(1).at(before), 30).unwrap();
+        assert_eq!(page.map(|page| page.count), Some(300));
+    }
+}
+
 /// A caller that must not block long gets no answer.
 #[test]
 fn a_bounded_read_does_not_count_all_that_there_was() {

@@ -47,6 +47,8 @@ impl Cluster {
             cluster.start_member(number);
         }
         cluster.leader().await;
+        let alarms: usize = cluster.members.iter().map(|member| member.has_said("lost their data")).sum();
+        assert_eq!(alarms, 0, "a new cluster reports a loss\n{}", cluster.said());
         cluster
     }
 

@@ -1,13 +1,16 @@
-//! TLS between members.
+//! TLS between members, and the warnings and metrics of members that cannot reach each other.
 
 use std::fs;
 use std::path::Path;
 
 use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
 
 use super::members::Cluster;
 use super::program::Program;
 use super::run::Run;
+use crate::certificates::self_signed;
 
 /// Writes an authority and a certificate for members on the loopback interface. It is valid for servers and for clients.
 fn write_certificates(folder: &Path) {
@@ -67,4 +70,79 @@ async fn members_trust_both_secrets_in_their_file_and_no_other() {
     let knows_why = |number: usize| cluster.members[number].has_said("the members have different cluster secrets") > 0;
     let is_said = async || (knows_why(2) && (knows_why(0) || knows_why(1))).then_some(());
     cluster.until("the reason in the logs of both sides", is_said).await;
+}
+
+/// Two members share the certificate that `openssl req -x509` creates. The third one first has a name that is not allowed, and then the same
+/// certificate.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn both_sides_warn_about_a_refused_certificate() {
+    if Program::chosen() == Program::Etcd {
+        return;
+    }
+    let folder = tempfile::tempdir().expect("a folder");
+    let file = |flag: &str, name: &str, text: &str| {
+        let path = folder.path().join(name);
+        fs::write(&path, text).expect("written");
+        format!("--peer-{flag}-file={}", path.display())
+    };
+    let [allowed, other] = ["example.com", "example.org"].map(self_signed);
+    let trusted = file("trusted-ca", "ca.pem", &format!("{}{}", allowed.0, other.0));
+    let flags = |name: &str, (certificate, key): &(String, String)| {
+        let own = [file("cert", &format!("{name}.pem"), certificate), file("key", &format!("{name}.key"), key)];
+        [&own[..], &[trusted.clone(), "--peer-cert-allowed-cn=example.com".to_owned()]].concat()
+    };
+    let mut cluster = Cluster::prepare(3, 0, &[&trusted]).await;
+    cluster.flags = flags("allowed", &allowed);
+    cluster.start_member(0);
+    cluster.start_member(1);
+    cluster.flags = flags("other", &other);
+    cluster.start_member(2);
+    let logged = |number: usize, text| cluster.members[number].has_said(text) > 0;
+    let refuses = |number| logged(number, "WARN the TLS handshake with a member failed");
+    let both_warn = async || ((refuses(0) || refuses(1)) && logged(2, "WARN a member cannot be reached")).then_some(());
+    cluster.until("a warning on both sides", both_warn).await;
+    assert!(!logged(2, "ready to serve client requests"), "{}", cluster.said());
+
+    cluster.members[2].kill();
+    cluster.flags = flags("allowed", &allowed);
+    cluster.start_member(2);
+    cluster.hand_over(2).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_leader_counts_its_known_and_active_peers() {
+    if Program::chosen() == Program::Etcd {
+        return;
+    }
+    let mut cluster = Cluster::start(3, 0, &[]).await;
+    for number in 0..3 {
+        cluster.votes(number).await;
+    }
+    cluster.members[2].kill();
+    let counts_peers = async || {
+        let leader = cluster.leader().await;
+        let mut stream = TcpStream::connect(cluster.members[leader].client_url.strip_prefix("http://")?).await.ok()?;
+        stream.write_all(b"GET /metrics HTTP/1.0\r\nhost: localhost\r\n\r\n").await.ok()?;
+        let mut page = String::new();
+        stream.read_to_string(&mut page).await.ok()?;
+        let count = |name| page.lines().filter(|line| line.starts_with(name) && line.ends_with(" 1")).count();
+        (count("etcd_network_known_peers") == 2 && count("etcd_network_active_peers") == 1).then_some(())
+    };
+    cluster.until("two known peers, of which one is active", counts_peers).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_member_names_each_peer_that_it_cannot_reach() {
+    if Program::chosen() == Program::Etcd {
+        return;
+    }
+    let mut cluster = Cluster::prepare(1, 0, &[]).await;
+    let peers = ["http://nosuch.invalid:2380", "http://127.0.0.1:1"];
+    let list = format!("m0={},b={},c={}", cluster.members[0].peer_url, peers[0], peers[1]);
+    cluster.members[0].start(&list, "new", &[]);
+    let member = &cluster.members[0];
+    let is_named =
+        |url: &&str| member.has_said(&format!(r#"WARN a member cannot be reached urls="{url}" reason="#)) > 0;
+    cluster.until("a warning for each peer", async || peers.iter().all(is_named).then_some(())).await;
+    assert_eq!(member.has_said("ready to serve client requests"), 0);
 }

@@ -51,6 +51,7 @@ const EXPECTED: &[&str] = &[
     r#"{"action":"PUT","on":[{"path":"/v1/kv/a/b"}],"reason":"invalid-request","result":"failed","user":"writer","via":"rest"}"#,
     r#"{"action":"PUT","on":[{"path":"/v1/kv/e"}],"result":"ok","user":"writer","via":"rest"}"#,
     r#"{"action":"PUT","on":[{"path":"/v1/kv/z"}],"reason":"permission-denied","result":"denied","user":"writer","via":"rest"}"#,
+    r#"{"action":"GET","on":[{"path":"/v1/sessions/7/events"}],"reason":"permission-denied","result":"denied","user":"writer","via":"rest"}"#,
     r#"{"action":"etcdserverpb.Auth/Authenticate","on":[{"user":"root"}],"reason":"etcdserver: authentication failed, invalid user ID or password","result":"denied","via":"grpc"}"#,
     r#"{"action":"etcdserverpb.Auth/Authenticate","on":[{"user":"root"}],"result":"ok","via":"grpc"}"#,
     r#"{"action":"etcdserverpb.Auth/UserChangePassword","on":[{"user":"reader"}],"result":"ok","user":"root","via":"grpc"}"#,
@@ -88,9 +89,13 @@ async fn who_changed_what_is_written_down_over_every_way_in() {
     let head = format!("authorization: {token}\r\ncontent-length: {}", json.len());
     let put = format!("POST /v3/kv/put HTTP/1.1\r\nhost: a\r\nconnection: close\r\n{head}\r\n\r\n{json}");
     assert!(member.http(&put).await.contains("revision"));
-    for (method, path) in
-        [("PUT", "/v1/kv/a%2Fb?session="), ("PUT", "/v1/kv/e"), ("PUT", "/v1/kv/z"), ("GET", "/v1/kv/b")]
-    {
+    for (method, path) in [
+        ("PUT", "/v1/kv/a%2Fb?session="),
+        ("PUT", "/v1/kv/e"),
+        ("PUT", "/v1/kv/z"),
+        ("GET", "/v1/kv/b"),
+        ("GET", "/v1/sessions/7/events"),
+    ] {
         let body = if method == "PUT" { "value-5" } else { "" };
         let head = format!("authorization: Bearer {token}\r\ncontent-length: {}", body.len());
         member.http(&format!("{method} {path} HTTP/1.1\r\nhost: a\r\nconnection: close\r\n{head}\r\n\r\n{body}")).await;

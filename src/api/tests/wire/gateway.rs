@@ -54,6 +54,25 @@ async fn what_is_put_as_json_is_read_as_json_and_by_grpc() {
 }
 
 #[tokio::test]
+async fn a_path_may_begin_with_two_slashes() {
+    let member = Member::start().await;
+    let answer = post(&member, "//v3/kv/range", r#"{"key":"Zm9v"}"#).await;
+    assert!(answer.starts_with("HTTP/1.1 200 OK\r\n") && answer.contains("revision"), "{answer}");
+    member.stop().await;
+}
+
+/// JSON omits zeros, and scripts for etcd expect these fields.
+#[tokio::test]
+async fn an_empty_store_has_a_size_and_hashes() {
+    let member = Member::start().await;
+    for (method, field) in [("status", "dbSizeInUse"), ("hash", "hash"), ("hashkv", "hash")] {
+        let answer = post(&member, &format!("/v3/maintenance/{method}"), "{}").await;
+        assert!(body(&answer).contains(&format!(r#""{field}":"#)), "{method}: {answer}");
+    }
+    member.stop().await;
+}
+
+#[tokio::test]
 async fn refusals_have_etcds_shape_and_codes() {
     let member = Member::start().await;
     let refusal =

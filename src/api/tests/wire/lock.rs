@@ -1,6 +1,7 @@
 //! The v3lock service: one queue for all clients, and etcd's texts. Unlike etcd, it notices lost sessions and cancelled
 //! calls at once.
 
+use model::{Identity, Op, TxnRequest};
 use proto::etcdserverpb::{LeaseGrantRequest, LeaseRevokeRequest, LeaseTimeToLiveRequest, PutRequest, RangeRequest};
 use proto::mvccpb::KeyValue;
 use proto::v3lockpb::lock_client::LockClient;
@@ -152,5 +153,20 @@ async fn calls_that_wait_end_when_the_member_stops() {
     until_claims(&member, 2).await;
     member.begin_to_stop();
     assert_refused(waiting.await.expect("no panic"), Code::Unavailable, "etcdserver: server stopped");
+    member.stop().await;
+}
+
+/// The queue of this lock is the prefix `/`, which has the keys of all namespaces.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lock_without_a_name_does_not_read_a_large_store() {
+    let member = Member::start().await;
+    let (handle, numbers) = (member.handle(), (0..=node::LINE_KEYS_MAX).collect::<Vec<_>>());
+    let put = |number| Op::Put(model::PutRequest { key: format!("/{number:06}").into(), ..Default::default() });
+    for numbers in numbers.chunks(128) {
+        let txn = TxnRequest { compares: vec![], success: numbers.iter().map(put).collect(), failure: vec![] };
+        handle.txn(Identity::default(), txn).await.expect("a transaction");
+    }
+    let refused = lock(&member).await.lock(LockRequest::default()).await;
+    assert_refused(refused, Code::Unknown, "etcdserver: request is too large");
     member.stop().await;
 }

@@ -46,6 +46,18 @@ fn every_alert_has_a_section_in_the_manual() {
     assert_eq!(alerts.matches(" description: ").count(), names.len(), "each has a description");
 }
 
+#[test]
+fn a_call_that_waits_for_a_lock_is_not_slow() {
+    let alerts = file_of_ours("deploy/monitoring/alerts.yaml");
+    let queries: Vec<&str> = alerts.lines().filter(|line| line.contains("grpc_server_handling_seconds")).collect();
+    let omits = |query: &str, method| {
+        let omitted = query.split_once(r#"grpc_method!~""#).and_then(|(_, rest)| rest.split('"').next());
+        omitted.is_some_and(|omitted| omitted.split('|').any(|other| other == method))
+    };
+    let omits_waits = |query: &&str| omits(query, "Lock") && omits(query, "Campaign");
+    assert!(!queries.is_empty() && queries.iter().all(omits_waits), "{queries:?}");
+}
+
 #[tokio::test]
 async fn dashboard_and_alerts_name_what_is_served() {
     let folder = tempfile::tempdir().expect("a directory");
@@ -109,6 +121,7 @@ async fn what_happens_is_counted_under_etcds_names() {
         "etcd_server_snapshot_apply_in_progress_total 0".to_owned(),
         "etcd_mvcc_hash_duration_seconds_count 0".to_owned(),
         "etcd_debugging_auth_revision".to_owned(),
+        "process_virtual_memory_max_bytes".to_owned(),
         "etcd_debugging_mvcc_db_compaction_keys_total".to_owned(),
         "etcd_disk_wal_write_duration_seconds_count".to_owned(),
         "etcd_disk_wal_fsync_duration_seconds_count".to_owned(),
