@@ -2,7 +2,9 @@
 //! calls at once.
 
 use model::{Identity, Op, TxnRequest};
-use proto::etcdserverpb::{LeaseGrantRequest, LeaseRevokeRequest, LeaseTimeToLiveRequest, PutRequest, RangeRequest};
+use proto::etcdserverpb::{
+    LeaseGrantRequest, LeaseLeasesRequest, LeaseRevokeRequest, LeaseTimeToLiveRequest, PutRequest, RangeRequest,
+};
 use proto::mvccpb::KeyValue;
 use proto::v3lockpb::lock_client::LockClient;
 use proto::v3lockpb::{LockRequest, UnlockRequest};
@@ -168,5 +170,7 @@ async fn a_lock_without_a_name_does_not_read_a_large_store() {
     }
     let refused = lock(&member).await.lock(LockRequest::default()).await;
     assert_refused(refused, Code::Unknown, "etcdserver: request is too large");
+    let leases = member.lease().await.lease_leases(LeaseLeasesRequest {}).await.expect("a list").into_inner().leases;
+    assert_eq!(leases, [], "the member must refuse before it writes");
     member.stop().await;
 }
