@@ -15,6 +15,18 @@ pub(crate) struct Reply {
 
 /// Sends one request to `http://HOST:PORT` and reads its answer to the end.
 pub(crate) async fn request(base: &str, method: &str, path: &str, headers: &str, body: &str) -> std::io::Result<Reply> {
+    let answer = exchange(base, method, path, headers, body).await?;
+    parse(&answer).ok_or_else(|| std::io::Error::other("not an answer of HTTP"))
+}
+
+/// As [`request`], but returns the head and the body as text.
+pub(crate) async fn exchange(
+    base: &str,
+    method: &str,
+    path: &str,
+    headers: &str,
+    body: &str,
+) -> std::io::Result<String> {
     let host = base.trim_start_matches("http://");
     let mut stream = TcpStream::connect(host).await?;
     let length = body.len();
@@ -25,7 +37,7 @@ pub(crate) async fn request(base: &str, method: &str, path: &str, headers: &str,
     stream.write_all((head + body).as_bytes()).await?;
     let mut answer = Vec::new();
     stream.read_to_end(&mut answer).await?;
-    parse(&String::from_utf8_lossy(&answer)).ok_or_else(|| std::io::Error::other("not an answer of HTTP"))
+    Ok(String::from_utf8_lossy(&answer).into_owned())
 }
 
 /// Returns the microseconds of a duration in an answer, such as `"6.666s"`.

@@ -4,9 +4,8 @@ use std::fs;
 use std::path::Path;
 
 use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
 
+use super::http::exchange;
 use super::members::Cluster;
 use super::program::Program;
 use super::run::Run;
@@ -121,10 +120,7 @@ async fn the_leader_counts_its_known_and_active_peers() {
     cluster.members[2].kill();
     let counts_peers = async || {
         let leader = cluster.leader().await;
-        let mut stream = TcpStream::connect(cluster.members[leader].client_url.strip_prefix("http://")?).await.ok()?;
-        stream.write_all(b"GET /metrics HTTP/1.0\r\nhost: localhost\r\n\r\n").await.ok()?;
-        let mut page = String::new();
-        stream.read_to_string(&mut page).await.ok()?;
+        let page = exchange(&cluster.members[leader].client_url, "GET", "/metrics", "", "").await.ok()?;
         let count = |name| page.lines().filter(|line| line.starts_with(name) && line.ends_with(" 1")).count();
         (count("etcd_network_known_peers") == 2 && count("etcd_network_active_peers") == 1).then_some(())
     };
