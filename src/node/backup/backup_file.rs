@@ -60,15 +60,25 @@ pub enum BackupError {
     Content(#[from] Fault),
 }
 
-/// Encodes a state as a backup file, part by part. Ends with the first error.
+/// The pieces of a state. They end with the first error.
+pub(crate) type Pieces = Box<dyn Iterator<Item = Result<Bytes, Fault>> + Send>;
+
+/// Returns the pieces of a state, which an [`Encoder`] takes.
+pub(crate) fn pieces(export: Export) -> Pieces {
+    Box::new(export.chunks(CHUNK_BYTES_MAX))
+}
+
+/// Encodes the pieces of a state as a backup file, part by part.
+#[derive(Default)]
 pub(crate) struct Encoder {
     stage: Stage,
-    pieces: Box<dyn Iterator<Item = Result<Bytes, Fault>> + Send>,
     hash: Sha256,
     written: u64,
 }
 
+#[derive(Default)]
 enum Stage {
+    #[default]
     Start,
     Pieces,
     Checksum,
@@ -76,9 +86,23 @@ enum Stage {
 }
 
 impl Encoder {
-    pub(crate) fn new(export: Export) -> Self {
-        let pieces = Box::new(export.chunks(CHUNK_BYTES_MAX));
-        Self { stage: Stage::Start, pieces, hash: Sha256::new(), written: 0 }
+    /// Returns the next part. The first call takes no piece. The next calls take one piece each, and the last two take none.
+    pub(crate) fn part(&mut self, piece: Option<&[u8]>) -> Bytes {
+        match (&self.stage, piece) {
+            (Stage::Start, _) => {
+                self.stage = Stage::Pieces;
+                self.start()
+            }
+            (Stage::Pieces, Some(piece)) => self.frame(piece),
+            (Stage::Pieces, None) => {
+                self.stage = Stage::Checksum;
+                self.end()
+            }
+            (Stage::Checksum | Stage::Done, _) => {
+                self.stage = Stage::Done;
+                Bytes::copy_from_slice(&self.hash.finalize_reset())
+            }
+        }
     }
 
     /// Whether the last part was taken.
@@ -113,35 +137,6 @@ impl Encoder {
         let padding = padding(self.written + part.len() as u64);
         part.put_bytes(0, padding);
         self.put(part)
-    }
-}
-
-impl Iterator for Encoder {
-    type Item = Result<Bytes, Fault>;
-
-    fn next(&mut self) -> Option<Self::Item> {
-        match self.stage {
-            Stage::Start => {
-                self.stage = Stage::Pieces;
-                Some(Ok(self.start()))
-            }
-            Stage::Pieces => match self.pieces.next() {
-                Some(Ok(piece)) => Some(Ok(self.frame(&piece))),
-                Some(Err(fault)) => {
-                    self.stage = Stage::Done;
-                    Some(Err(fault))
-                }
-                None => {
-                    self.stage = Stage::Checksum;
-                    Some(Ok(self.end()))
-                }
-            },
-            Stage::Checksum => {
-                self.stage = Stage::Done;
-                Some(Ok(Bytes::copy_from_slice(&self.hash.finalize_reset())))
-            }
-            Stage::Done => None,
-        }
     }
 }
 

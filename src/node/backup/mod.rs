@@ -1,7 +1,7 @@
 //! Backup of a running member: its present state as one file, in parts.
 //!
 //! The state is flushed first, then read from a view of the store. Later writes are not in the backup and do not wait for it. Memory holds
-//! little more than one part. Dropping the backup ends it.
+//! little more than two parts: one thread reads the next piece while another one compresses the last. Dropping the backup ends it.
 
 pub(crate) mod backup_file;
 pub(crate) mod import_etcd;
@@ -10,9 +10,10 @@ pub(crate) mod stopped_member;
 
 use bytes::Bytes;
 use consensus::Execution;
+use futures::future::try_join;
 use model::{Identity, Rejection, Rights};
 
-use crate::backup::backup_file::{CHECKSUM_BYTES, Encoder};
+use crate::backup::backup_file::{CHECKSUM_BYTES, Encoder, Pieces, pieces};
 use crate::error::{Error, Unavailable};
 use crate::permission_watch::PermissionWatch;
 use crate::sub_handles::Maintenance;
@@ -20,7 +21,9 @@ use crate::sub_handles::Maintenance;
 /// Backup in progress.
 pub struct Backup {
     /// `None` while a part is read, and after the last part.
-    encoder: Option<Encoder>,
+    work: Option<(Pieces, Encoder)>,
+    /// The piece of the next part.
+    piece: Option<Bytes>,
     permission: PermissionWatch,
     execution: Execution,
     bytes_estimate: u64,
@@ -49,8 +52,8 @@ impl Maintenance<'_> {
         let export = context.reader.export().map_err(state::ReadError::from)?;
         let bytes_estimate = export.bytes_estimate();
         tracing::info!(last = ?export.applied(), bytes_estimate, "a backup begins");
-        let encoder = Some(Encoder::new(export));
-        Ok(Backup { encoder, permission, execution: context.execution.clone(), bytes_estimate, sent: 0 })
+        let work = Some((pieces(export), Encoder::default()));
+        Ok(Backup { work, piece: None, permission, execution: context.execution.clone(), bytes_estimate, sent: 0 })
     }
 }
 
@@ -65,12 +68,15 @@ impl Backup {
     ///
     /// As [`Maintenance::backup`]. No part follows an error.
     pub async fn next(&mut self) -> Result<Option<BackupPart>, Error> {
-        let Some(mut encoder) = self.encoder.take() else { return Ok(None) };
+        let Some((mut pieces, mut encoder)) = self.work.take() else { return Ok(None) };
         // A backup can take hours. Meanwhile its client can lose the right to it.
         self.permission.check(is_root)?;
-        let read = self.execution.blocking(move || (encoder.next(), encoder)).await;
-        let (part, encoder) = read.map_err(|_stopped| Unavailable::Stopped)?;
-        let Some(bytes) = part.transpose().map_err(state::ReadError::from)? else { return Ok(None) };
+        let piece = self.piece.take();
+        let reading = self.execution.blocking(move || (pieces.next(), pieces));
+        let encoding = self.execution.blocking(move || (encoder.part(piece.as_deref()), encoder));
+        let both = try_join(reading, encoding).await;
+        let ((read, pieces), (bytes, encoder)) = both.map_err(|_stopped| Unavailable::Stopped)?;
+        self.piece = read.transpose().map_err(state::ReadError::from)?;
         self.sent += bytes.len() as u64;
         // The estimate may be too low, but at least the checksum follows.
         let remaining = if encoder.is_done() {
@@ -78,7 +84,7 @@ impl Backup {
         } else {
             self.bytes_estimate.saturating_sub(self.sent).max(CHECKSUM_BYTES as u64)
         };
-        self.encoder = Some(encoder);
+        self.work = (!encoder.is_done()).then_some((pieces, encoder));
         Ok(Some(BackupPart { bytes, remaining }))
     }
 }

@@ -5,10 +5,11 @@ use std::io::Write;
 use std::path::Path;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use consensus::{LogPlace, RecoveredState};
 use state::{FjallPlace, StorePlace};
 
-use crate::backup::backup_file::Encoder;
+use crate::backup::backup_file::{Encoder, pieces};
 use crate::backup::restore::{BackupStatus, RestoreError, inspect};
 use crate::lifecycle::data_dir::{DataDir, LOG, STATE};
 
@@ -36,9 +37,11 @@ pub fn save_stopped(data_dir: &Path, file: &Path) -> Result<BackupStatus, Restor
     let saved = place(&folder.join(STATE)).and_then(|state| {
         let salvaged = RecoveredState::of(&log, state, place(&copy)?)?;
         let mut output = File::create(&part).map_err(unwritable)?;
-        for bytes in Encoder::new(salvaged.export()?) {
-            let bytes = bytes.map_err(|fault| RestoreError::Backup { path: file.to_owned(), source: fault.into() })?;
-            output.write_all(&bytes).map_err(unwritable)?;
+        let (mut pieces, mut encoder, mut piece) = (pieces(salvaged.export()?), Encoder::default(), None::<Bytes>);
+        while !encoder.is_done() {
+            output.write_all(&encoder.part(piece.as_deref())).map_err(unwritable)?;
+            let read = pieces.next().transpose();
+            piece = read.map_err(|fault| RestoreError::Backup { path: file.to_owned(), source: fault.into() })?;
         }
         output.sync_all().and_then(|()| fs::rename(&part, file)).map_err(unwritable)
     });
