@@ -93,7 +93,7 @@ kubernetes: build ## deploy/kubernetes in a real Kubernetes whose own store is Q
 tools: ## What the tests need beyond Rust
 	tests/clients/install.sh
 
-proto: ## Writes proto/generated after a change of the .proto files
+proto: ## Writes proto/src/generated after a change of the .proto files
 	QUORATE_WRITE_PROTO=1 $(CARGO) test -p quorate-proto --test generated
 
 openapi: ## Writes the descriptions in openapi/ and the table in docs/recipes.md

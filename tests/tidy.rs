@@ -70,7 +70,7 @@ const WITHOUT_TOKIO: &[&str] = &["proto", "model", "wal", "recipes", "state"];
 const CIRCLE_MAX: usize = 3;
 const FOLDER_FILES_MAX: usize = 26;
 
-/// Longest file. Tests and the code below `proto/generated` are exempt.
+/// Longest file. Tests and the code below `proto/src/generated` are exempt.
 const LINES_MAX: usize = 600;
 
 fn root() -> &'static Path {

@@ -1,18 +1,12 @@
 //! Tests of the whole program, with a short turn of the floor, which needs no other program.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Command, Output};
-
-/// Returns the path of the program. Cargo puts examples beside the folder of the tests.
-fn program() -> PathBuf {
-    let test = std::env::current_exe().expect("the path of this test");
-    test.ancestors().nth(2).expect("the folder of a profile").join("examples/bench")
-}
 
 fn bench(directory: &Path, arguments: &[&str]) -> Output {
     let (data, out) = (directory.join("data"), directory.join("out"));
     std::fs::create_dir_all(&out).expect("a fresh directory can be written");
-    let mut command = Command::new(program());
+    let mut command = Command::new(env!("CARGO_BIN_EXE_bench"));
     command
         .arg("--quick")
         .arg("--data-root")
@@ -21,11 +15,10 @@ fn bench(directory: &Path, arguments: &[&str]) -> Output {
         .arg(out)
         .args(arguments)
         .output()
-        .expect("the program runs; cargo build --workspace --example bench builds it")
+        .expect("the program runs")
 }
 
 #[test]
-#[ignore = "needs the program; `make test` builds it"]
 fn a_run_measures_what_answers_reports_what_does_not_and_leaves_no_data() {
     let directory = tempfile::tempdir().unwrap();
     let output =
@@ -48,7 +41,6 @@ fn a_run_measures_what_answers_reports_what_does_not_and_leaves_no_data() {
 }
 
 #[test]
-#[ignore = "needs the program; `make test` builds it"]
 fn an_unknown_scenario_is_refused() {
     let directory = tempfile::tempdir().unwrap();
     let output = bench(directory.path(), &["--scenario", "teleport"]);

@@ -16,7 +16,7 @@ const PEER_PROTOCOL: [&str; 1] = ["peer.proto"];
 fn generated_code_is_current() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let generated = generate(root);
-    let directory = root.join("generated");
+    let directory = root.join("src/generated");
     if std::env::var_os("QUORATE_WRITE_PROTO").is_some() {
         for (name, bytes) in &generated {
             std::fs::write(directory.join(name), bytes).expect("a written file");
@@ -25,7 +25,7 @@ fn generated_code_is_current() {
     let stored = read(&directory);
     assert!(stored.keys().eq(generated.keys()), "{:?} should be {:?}", stored.keys(), generated.keys());
     for (name, bytes) in &generated {
-        assert!(stored[name] == *bytes, "proto/generated/{name} is out of date: run `make proto`");
+        assert!(stored[name] == *bytes, "proto/src/generated/{name} is out of date: run `make proto`");
     }
 }
 

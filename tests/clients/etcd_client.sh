@@ -13,7 +13,7 @@ mkdir -p "$work"
 
 # With a package that depends on the crate, cargo downloads the source and prints its path.
 mkdir -p "$work/fetch/src"
-echo 'fn main() {}' >"$work/fetch/src/main.rs"
+echo 'fn main() {}' >"$work/fetch/src/bin/quorate/main.rs"
 cat >"$work/fetch/Cargo.toml" <<TOML
 [package]
 name = "fetch"

@@ -13,7 +13,7 @@ use crate::server::{Server, command, fresh};
 const PROGRAM: &str = env!("CARGO_BIN_EXE_quorate");
 
 /// An RSA key that signs the tokens of users.
-const TOKEN_KEY: &str = include_str!("../../src/issuers/tests/rsa.pem");
+const TOKEN_KEY: &str = include_str!("../../src/issuers/src/tests/rsa.pem");
 
 /// Moves the settings to loopback, to free ports, and below `folder`.
 fn localised(text: &str, folder: &Path) -> String {

@@ -47,7 +47,7 @@ fn a_changed_claim_breaks_the_signature() {
 
 #[test]
 fn the_public_half_checks_what_the_private_one_signed() {
-    let rsa = include_bytes!("../../issuers/tests/rsa.pem");
+    let rsa = include_bytes!("../../issuers/src/tests/rsa.pem");
     let new = |kind| rcgen::KeyPair::generate_for(kind).expect("a key").serialize_pem();
     let p256 = EncodingKey::from_ec_pem(new(&rcgen::PKCS_ECDSA_P256_SHA256).as_bytes()).expect("a key");
     let p384 = EncodingKey::from_ec_pem(new(&rcgen::PKCS_ECDSA_P384_SHA384).as_bytes()).expect("a key");

@@ -43,5 +43,5 @@ mod refusals;
 mod restarts;
 mod snapshots;
 mod tools;
-#[cfg(next_release)]
+#[cfg(feature = "next-release")]
 mod updates;

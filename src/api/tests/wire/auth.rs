@@ -139,7 +139,6 @@ const ARGUMENT: Code = Code::InvalidArgument;
 const UNKNOWN: Code = Code::NotFound;
 
 /// The answer of each method to root, the writer, the reader, a user without a role, and an anonymous caller.
-#[expect(clippy::too_many_lines, reason = "a table, one row a method")]
 fn table() -> Vec<(&'static str, Call, [Code; 5])> {
     vec![
         ("range", call!(KvClient, range, get("b", "")), [OK, OK, OK, NO, ARGUMENT]),

@@ -27,7 +27,7 @@ fn files(folder: &Path, within: &str) -> Vec<(String, String)> {
 async fn the_console_is_served_whole_and_asks_its_member_alone() {
     let member = Member::start().await;
     let client = member.client;
-    let kept = files(Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/site/console")), "/console");
+    let kept = files(Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/console")), "/console");
     assert!(kept.iter().map(|(_, text)| text.len()).sum::<usize>() <= BYTES_MAX);
     for (path, text) in kept {
         let path = path.strip_suffix("/index.html").unwrap_or(&path);

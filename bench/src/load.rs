@@ -1,0 +1,245 @@
+//! Load generator with a closed loop: each client sends its next operation when the last one is answered.
+//!
+//! Only operations that are answered inside the measured window count, and CPU time is that of the same window. The warm-up does not count. After a
+//! failed operation, a client pauses and continues. Errors are counted, and a run fails only if no operation succeeds.
+
+use std::future::Future;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use hdrhistogram::Histogram;
+use parking_lot::Mutex;
+use tokio::task::JoinSet;
+
+use crate::process::Usage;
+use crate::sample::{Failure, Metric, Sample};
+
+/// Pause of a client after a failed operation, so that failures do not add load.
+const ERROR_PAUSE: Duration = Duration::from_millis(5);
+/// Maximum time for open operations after the window. Those that are still open then are cancelled and counted as one error.
+const DRAIN_LIMIT: Duration = Duration::from_secs(15);
+/// Maximum recorded latency. Longer ones are recorded as this one.
+const LATENCY_MAX: Duration = Duration::from_secs(60);
+
+/// Operation that a client repeats.
+pub(crate) trait Operation: Send + 'static {
+    /// Runs the operation once, and checks the answer.
+    ///
+    /// # Errors
+    /// The server does not offer it, refused it, or answered wrongly.
+    fn call(&mut self) -> impl Future<Output = Result<(), Failure>> + Send;
+}
+
+/// Times of the warm-up and of the measured window.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Window {
+    /// Time before the measured window.
+    pub(crate) warm_up: Duration,
+    /// Duration of the measured window.
+    pub(crate) duration: Duration,
+}
+
+/// Histogram of latencies. Many tasks can record at the same time.
+#[derive(Clone)]
+pub(crate) struct Latencies {
+    // All tasks run on one thread, so none ever waits for the lock.
+    histogram: Arc<Mutex<Histogram<u64>>>,
+}
+
+impl Latencies {
+    /// Makes an empty histogram.
+    pub(crate) fn new() -> Self {
+        let limit = nanos(LATENCY_MAX);
+        let histogram = Histogram::new_with_bounds(1_000, limit, 3).expect("the bounds are constant and valid");
+        Self { histogram: Arc::new(Mutex::new(histogram)) }
+    }
+
+    /// Records one latency.
+    pub(crate) fn record(&self, latency: Duration) {
+        self.histogram.lock().saturating_record(nanos(latency));
+    }
+
+    /// Returns the number of recorded latencies.
+    pub(crate) fn count(&self) -> u64 {
+        self.histogram.lock().len()
+    }
+
+    /// Returns the latency at `quantile` (0 to 1), in µs.
+    pub(crate) fn micros_at(&self, quantile: f64) -> f64 {
+        self.histogram.lock().value_at_quantile(quantile) as f64 / 1_000.0
+    }
+}
+
+fn nanos(duration: Duration) -> u64 {
+    u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX)
+}
+
+/// Results of a load.
+pub(crate) struct Load {
+    latencies: Latencies,
+    errors: u64,
+    duration: Duration,
+    server_cpu_per_s: f64,
+    client_cpu_per_s: f64,
+    usage: Usage,
+}
+
+impl Load {
+    /// Returns the latencies of whole operations.
+    pub(crate) fn latencies(&self) -> &Latencies {
+        &self.latencies
+    }
+
+    /// Makes the figures of a scenario that counts each operation as `weight` units, and measures its own `latencies`.
+    pub(crate) fn sample(&self, weight: f64, latencies: &Latencies) -> Sample {
+        let throughput = self.latencies.count() as f64 / self.duration.as_secs_f64() * weight;
+        let mut sample = Sample::default();
+        sample.set(Metric::Throughput, throughput);
+        sample.set(Metric::P50, latencies.micros_at(0.5));
+        sample.set(Metric::P99, latencies.micros_at(0.99));
+        sample.set(Metric::ServerCpu, self.server_cpu_per_s * 1e6 / throughput);
+        sample.set(Metric::ClientBusy, self.client_cpu_per_s * 100.0);
+        sample.set(Metric::Rss, self.usage.rss_kib as f64);
+        sample.set(Metric::PeakRss, self.usage.peak_rss_kib as f64);
+        sample.set(Metric::Errors, self.errors as f64);
+        sample
+    }
+
+    /// Makes the figures of a scenario that counts operations.
+    pub(crate) fn plain_sample(&self) -> Sample {
+        self.sample(1.0, &self.latencies)
+    }
+}
+
+/// Runs `clients` for one window. `usage` reads the CPU time and the memory of the server.
+///
+/// # Errors
+/// The server does not offer the operation, no operation succeeded, or the process ended.
+pub(crate) async fn drive<O: Operation>(
+    clients: Vec<O>,
+    usage: impl Fn() -> Result<Usage, Failure>,
+    window: Window,
+) -> Result<Load, Failure> {
+    let begin = Instant::now() + window.warm_up;
+    let tally = Arc::new(Tally {
+        begin,
+        end: begin + window.duration,
+        latencies: Latencies::new(),
+        errors: Mutex::new(Errors::default()),
+    });
+    let mut running = JoinSet::new();
+    for client in clients {
+        running.spawn(run_client(client, Arc::clone(&tally)));
+    }
+    let cpu = tokio::select! {
+        cpu = cpu_of_window(&usage, &tally) => cpu?,
+        failure = first_failure(&mut running) => return Err(failure),
+    };
+    let usage = usage()?;
+    drain(&mut running, &tally).await;
+
+    let errors = tally.errors.lock().clone();
+    match errors.first {
+        Some(first) if tally.latencies.count() == 0 => Err(Failure::broken(first)),
+        None if tally.latencies.count() == 0 => Err(Failure::broken("no operation ended inside the window")),
+        _ => Ok(Load {
+            latencies: tally.latencies.clone(),
+            errors: errors.count,
+            duration: window.duration,
+            server_cpu_per_s: cpu.server,
+            client_cpu_per_s: cpu.client,
+            usage,
+        }),
+    }
+}
+
+/// Counters that all clients of a load share.
+struct Tally {
+    begin: Instant,
+    end: Instant,
+    latencies: Latencies,
+    errors: Mutex<Errors>,
+}
+
+#[derive(Clone, Default)]
+struct Errors {
+    count: u64,
+    first: Option<String>,
+}
+
+impl Tally {
+    fn fail(&self, reason: String) {
+        let mut errors = self.errors.lock();
+        errors.count += 1;
+        errors.first.get_or_insert(reason);
+    }
+}
+
+/// Runs one client until the window ends. Returns an error only if the whole load must end.
+async fn run_client<O: Operation>(mut client: O, tally: Arc<Tally>) -> Result<(), Failure> {
+    loop {
+        let started = Instant::now();
+        if started >= tally.end {
+            return Ok(());
+        }
+        match client.call().await {
+            Ok(()) => {
+                let ended = Instant::now();
+                if (tally.begin..tally.end).contains(&ended) {
+                    tally.latencies.record(ended - started);
+                }
+            }
+            Err(Failure::NotOffered(reason)) => return Err(Failure::NotOffered(reason)),
+            Err(Failure::Broken(reason)) => {
+                tally.fail(reason);
+                tokio::time::sleep(ERROR_PAUSE).await;
+            }
+        }
+    }
+}
+
+/// Returns the first error that ends the load. Never returns if all clients end without one.
+async fn first_failure(running: &mut JoinSet<Result<(), Failure>>) -> Failure {
+    while let Some(joined) = running.join_next().await {
+        match joined {
+            Ok(Ok(())) => {}
+            Ok(Err(failure)) => return failure,
+            Err(error) => return Failure::broken(format!("a client of the load ended: {error}")),
+        }
+    }
+    std::future::pending().await
+}
+
+/// Waits for open operations, and cancels those that take too long.
+async fn drain(running: &mut JoinSet<Result<(), Failure>>, tally: &Tally) {
+    let all = async { while running.join_next().await.is_some() {} };
+    if tokio::time::timeout(DRAIN_LIMIT, all).await.is_err() {
+        tally.fail(format!("{} clients still waited {DRAIN_LIMIT:?} after the end", running.len()));
+    }
+    running.shutdown().await;
+}
+
+/// CPU time per second of real time, in seconds.
+struct CpuRates {
+    server: f64,
+    client: f64,
+}
+
+/// Measures the CPU time inside the window. Divides it by the actual time between the two readings.
+async fn cpu_of_window(server: impl Fn() -> Result<Usage, Failure>, tally: &Tally) -> Result<CpuRates, Failure> {
+    tokio::time::sleep_until(tally.begin.into()).await;
+    let (begin, server_before, client_before) = (Instant::now(), server()?, own_usage()?);
+    tokio::time::sleep_until(tally.end.into()).await;
+    let (elapsed, server_after, client_after) = (begin.elapsed().as_secs_f64(), server()?, own_usage()?);
+    Ok(CpuRates {
+        server: server_after.cpu.saturating_sub(server_before.cpu).as_secs_f64() / elapsed,
+        client: client_after.cpu.saturating_sub(client_before.cpu).as_secs_f64() / elapsed,
+    })
+}
+
+fn own_usage() -> Result<Usage, Failure> {
+    Usage::of(std::process::id())
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,258 @@
+//! Benchmark that compares etcd, Quorate and the floor. It runs them one after the other with the same load on the same machine.
+//!
+//! This file has the command line. The load generator runs on one thread, because it shares the machine with the measured server. `README.md`
+//! explains the scenarios and the figures.
+
+mod connection;
+mod floor_server;
+mod keys;
+mod load;
+mod machine;
+mod process;
+mod progress;
+mod redis;
+mod report;
+mod results;
+mod runner;
+mod sample;
+mod scenarios;
+mod servers;
+mod streams;
+mod targets;
+
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::time::Duration;
+
+use anyhow::Context as _;
+use clap::Parser as _;
+use regex::Regex;
+use tokio::signal::unix::{SignalKind, signal};
+
+use crate::keys::KeySpace;
+use crate::load::Window;
+use crate::results::Settings;
+use crate::runner::Run;
+use crate::scenarios::{Plan, Scenario};
+use crate::servers::{Programs, ServerKind};
+
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
+/// Minimum number of members of a cluster that tolerates the loss of one.
+const CLUSTER_MEMBERS: u16 = 3;
+/// Number of outages in a turn.
+const OUTAGES: usize = 20;
+/// The same in a quick run.
+const QUICK_OUTAGES: usize = 3;
+/// Number of clients that follow a configuration.
+const FOLLOWERS: usize = 10_000;
+/// The same in a quick run.
+const QUICK_FOLLOWERS: usize = 1_000;
+
+/// Runs etcd, Quorate and the floor under the same load and compares them.
+#[derive(Debug, clap::Parser)]
+#[command(name = "bench", version, args_conflicts_with_subcommands = true)]
+struct Arguments {
+    #[command(subcommand)]
+    command: Option<Task>,
+    #[command(flatten)]
+    run: RunArguments,
+}
+
+#[derive(Debug, clap::Subcommand)]
+enum Task {
+    /// Lists the scenarios.
+    List,
+    /// Serves as the floor.
+    #[command(hide = true)]
+    Floor(floor_server::Options),
+    /// Holds a lock until it is killed.
+    #[command(hide = true)]
+    Hold(scenarios::HolderArguments),
+}
+
+#[derive(Debug, clap::Args)]
+struct RunArguments {
+    /// Regular expression for the whole name of a scenario, such as `put-.*|cas`; may be given several times
+    #[arg(long = "scenario", value_name = "REGEX")]
+    scenarios: Vec<String>,
+    /// Servers, in turn: etcd, quorate, redis, floor, floor-2w, floor-null, floor-null-2w
+    #[arg(long, value_delimiter = ',', default_value = "etcd,quorate,redis,floor")]
+    servers: Vec<String>,
+    /// Turns of each server; the report shows medians
+    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..))]
+    rounds: u16,
+    /// Seconds of load that count, in each turn
+    #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u16).range(1..=120))]
+    duration: u16,
+    /// One round, one second, fewer keys: shows that everything works, not how fast
+    #[arg(long)]
+    quick: bool,
+    /// HTTP/2 connections that the clients of a scenario share
+    #[arg(long, default_value_t = 8, value_parser = clap::value_parser!(u16).range(1..))]
+    connections: u16,
+    /// Members of etcd and of Quorate; clients are spread over all, and processor time is the sum
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=7))]
+    members: u16,
+    /// Keys of the scenarios with many keys [default: 1,000,000; with --quick 100,000]
+    #[arg(long, value_parser = clap::value_parser!(u32).range(1..))]
+    bulk_keys: Option<u32>,
+    /// Seed of keys, values and choices
+    #[arg(long, default_value_t = 1)]
+    seed: u64,
+    /// The etcd binary [default: the newest release, which tests/clients/etcd.sh builds]
+    #[arg(long)]
+    etcd: Option<PathBuf>,
+    /// The Quorate binary [default: target/release/quorate of this workspace]
+    #[arg(long)]
+    quorate: Option<PathBuf>,
+    /// Directory for the servers' data, on a real disk; what a run writes there it removes [default: target/bench of
+    /// this workspace]
+    #[arg(long)]
+    data_root: Option<PathBuf>,
+    /// Directory for results.json and REPORT.md [default: bench/ of this workspace]
+    #[arg(long)]
+    out: Option<PathBuf>,
+}
+
+fn main() -> anyhow::Result<()> {
+    let arguments = Arguments::parse();
+    match &arguments.command {
+        None => run(&arguments.run),
+        Some(Task::Floor(options)) => floor_server::run(options),
+        Some(Task::Hold(arguments)) => scenarios::hold(arguments),
+        Some(Task::List) => {
+            for scenario in Scenario::ALL {
+                println!("{:<20} {}", scenario.to_string(), scenario.about());
+            }
+            Ok(())
+        }
+    }
+}
+
+fn run(arguments: &RunArguments) -> anyhow::Result<()> {
+    process::allow_open_files();
+    let (run, own) = (arguments.to_run()?, Path::new(env!("CARGO_MANIFEST_DIR")));
+    let out = arguments.out.clone().unwrap_or_else(|| own.to_owned());
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    runtime.block_on(async {
+        // A return drops the running server, which ends its processes and removes its data.
+        let mut terminate = signal(SignalKind::terminate())?;
+        tokio::select! {
+            outcome = run.execute(&out) => outcome,
+            _ = tokio::signal::ctrl_c() => anyhow::bail!("given up"),
+            _ = terminate.recv() => anyhow::bail!("given up"),
+        }
+    })?;
+    println!("{}", out.join("REPORT.md").display());
+    Ok(())
+}
+
+impl RunArguments {
+    fn to_run(&self) -> anyhow::Result<Run> {
+        let workspace = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+        let settings = self.settings();
+        let plan = Plan {
+            window: Window {
+                warm_up: Duration::from_secs_f64(settings.warm_up_s),
+                duration: Duration::from_secs_f64(settings.duration_s),
+            },
+            connections: settings.connections,
+            keys: KeySpace::new(settings.keys, settings.seed),
+            bulk_keys: settings.bulk_keys,
+            followers: settings.followers,
+            outages: if self.quick { QUICK_OUTAGES } else { OUTAGES },
+            seed: settings.seed,
+        };
+        let (mut scenarios, servers) = (chosen_scenarios(&self.scenarios)?, chosen_servers(&self.servers)?);
+        if self.members < CLUSTER_MEMBERS {
+            scenarios.retain(|scenario| !scenario.needs_cluster());
+            anyhow::ensure!(!scenarios.is_empty(), "this needs --members {CLUSTER_MEMBERS} or more");
+        }
+        let etcd = match self.etcd.clone() {
+            None if servers.contains(&ServerKind::Etcd) => Some(newest_etcd(&workspace)?),
+            named => named,
+        };
+        let programs = Programs {
+            etcd: etcd.unwrap_or_default(),
+            quorate: self.quorate.clone().unwrap_or_else(|| workspace.join("target/release/quorate")),
+            data_root: self.data_root.clone().unwrap_or_else(|| workspace.join("target/bench")),
+            members: self.members.into(),
+        };
+        Ok(Run { scenarios, servers, plan, settings, programs })
+    }
+
+    fn settings(&self) -> Settings {
+        let (rounds, duration_s, warm_up_s, keys, bulk_keys) = if self.quick {
+            (1, 1.0, 0.3, 10_000, 100_000)
+        } else {
+            (self.rounds.into(), f64::from(self.duration), 1.0, 100_000, 1_000_000)
+        };
+        let bulk_keys = self.bulk_keys.map_or(bulk_keys, |keys| keys as usize);
+        let (connections, seed, members) = (self.connections.into(), self.seed, self.members.into());
+        let followers = if self.quick { QUICK_FOLLOWERS } else { FOLLOWERS };
+        Settings { members, rounds, duration_s, warm_up_s, connections, keys, bulk_keys, followers, seed }
+    }
+}
+
+/// Returns the path of the newest release of etcd. Builds it if it is missing.
+fn newest_etcd(workspace: &Path) -> anyhow::Result<PathBuf> {
+    let script = workspace.join("tests/clients/etcd.sh");
+    let output = Command::new(&script).arg("newest").stderr(Stdio::inherit()).output();
+    let output = output.with_context(|| script.display().to_string())?;
+    anyhow::ensure!(output.status.success(), "there is no etcd to compare with: name one with --etcd");
+    Ok(String::from_utf8(output.stdout)?.trim_end().into())
+}
+
+/// Returns the scenarios whose whole name matches a pattern. Without patterns, returns all scenarios.
+fn chosen_scenarios(patterns: &[String]) -> anyhow::Result<Vec<Scenario>> {
+    let mut chosen = Vec::new();
+    for pattern in patterns {
+        let regex = Regex::new(&format!("^(?:{pattern})$")).context("--scenario is no regular expression")?;
+        let before = chosen.len();
+        chosen.extend(Scenario::ALL.into_iter().filter(|scenario| regex.is_match(&scenario.to_string())));
+        anyhow::ensure!(chosen.len() > before, "no scenario is called {pattern}; `bench list` lists them");
+    }
+    Ok(if patterns.is_empty() { Scenario::ALL.to_vec() } else { chosen })
+}
+
+fn chosen_servers(names: &[String]) -> anyhow::Result<Vec<ServerKind>> {
+    names
+        .iter()
+        .map(|name| ServerKind::named(name).with_context(|| format!("there is no server called {name}")))
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn names(patterns: &[&str]) -> Vec<String> {
+        let patterns: Vec<String> = patterns.iter().map(|&pattern| pattern.to_owned()).collect();
+        chosen_scenarios(&patterns).unwrap().iter().map(Scenario::to_string).collect()
+    }
+
+    #[test]
+    fn the_command_line_is_consistent() {
+        <Arguments as clap::CommandFactory>::command().debug_assert();
+    }
+
+    #[test]
+    fn patterns_match_whole_names() {
+        assert_eq!(names(&["put-.*"]), ["put-1", "put-64", "put-256"]);
+        assert_eq!(names(&["hot-lock", "cas"]), ["hot-lock", "cas"]);
+        assert_eq!(names(&[]).len(), Scenario::ALL.len());
+        assert!(chosen_scenarios(&["put".to_owned()]).is_err());
+        assert!(chosen_scenarios(&["(".to_owned()]).is_err());
+    }
+
+    #[test]
+    fn every_server_has_a_name_of_its_own() {
+        for (name, kind) in ServerKind::ALL {
+            assert_eq!(ServerKind::named(name), Some(kind));
+            assert_eq!(kind.to_string(), name);
+        }
+        assert!(chosen_servers(&["etcd".to_owned(), "zookeeper".to_owned()]).is_err());
+    }
+}

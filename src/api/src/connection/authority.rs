@@ -1,0 +1,213 @@
+//! Repairs `:authority` in HTTP/2 requests. Go clients send values that the HTTP/2 library refuses, such as
+//! `#initially=[127.0.0.1:2379]` (version 3.5.0), `http://127.0.0.1:2379` (3.4) or `/run/etcd.sock`. The server does
+//! not depend on the value.
+//!
+//! This code reads the frames before the library does, and replaces each character that is invalid in a host name by
+//! `-`. The length does not change, so the header tables of both sides keep the same size. Nothing else changes. Once a
+//! connection has sent a valid authority, it is no longer inspected. Until then, at most one headers frame is buffered.
+
+use std::ops::Range;
+
+use bytes::{Buf, BytesMut};
+use httlib_huffman::DecoderSpeed;
+use http::uri::Authority;
+use tokio::io::ReadBuf;
+
+/// Length of a frame head in bytes: length, type, flags, stream.
+pub(super) const FRAME_HEAD_BYTES: usize = 9;
+
+/// Largest frame payload that a client may send here.
+const FRAME_BYTES_MAX: usize = 16 * 1024;
+
+/// The type of headers frames, and their flags for data before the headers.
+const HEADERS: u8 = 1;
+const PADDED: u8 = 0x08;
+const PRIORITY: u8 = 0x20;
+
+/// Index of `:authority` in HPACK's static table.
+const AUTHORITY: usize = 1;
+
+/// The bytes from the client to the HTTP/2 library.
+#[derive(Debug, Default)]
+pub(crate) struct Repair {
+    /// Received bytes that are not inspected yet: less than a frame.
+    received: BytesMut,
+    /// Remaining bytes of the current frame, which needs no inspection.
+    passing: usize,
+    /// Inspected bytes for the library.
+    ready: BytesMut,
+    has_repaired: bool,
+    is_over: bool,
+}
+
+impl Repair {
+    /// Adds received bytes. An empty slice is the end of the stream.
+    pub(crate) fn receive(&mut self, bytes: &[u8]) {
+        self.received.extend_from_slice(bytes);
+        self.is_over |= bytes.is_empty();
+        while !self.is_over && self.look_at_frame() {}
+        if self.is_over {
+            self.ready.unsplit(self.received.split());
+        }
+    }
+
+    /// Moves inspected bytes into `buf`. Returns whether there were any.
+    pub(crate) fn read(&mut self, buf: &mut ReadBuf<'_>) -> bool {
+        let count = self.ready.len().min(buf.remaining());
+        buf.put_slice(&self.ready[..count]);
+        self.ready.advance(count);
+        count > 0
+    }
+
+    /// Whether the rest of the stream needs no inspection.
+    pub(crate) fn is_done(&self) -> bool {
+        self.is_over && self.ready.is_empty()
+    }
+
+    /// Inspects the next frame or a part of it. Returns false if it needs more bytes.
+    fn look_at_frame(&mut self) -> bool {
+        if self.passing > 0 {
+            let part = self.received.split_to(self.passing.min(self.received.len()));
+            self.passing -= part.len();
+            self.ready.unsplit(part);
+            return self.passing == 0;
+        }
+        let Some(head @ &[_, _, _, kind, ..]) = self.received.first_chunk::<FRAME_HEAD_BYTES>() else {
+            return false;
+        };
+        let length = payload_bytes(head);
+        if kind != HEADERS || length > FRAME_BYTES_MAX {
+            self.passing = FRAME_HEAD_BYTES + length;
+            return true;
+        }
+        if self.received.len() < FRAME_HEAD_BYTES + length {
+            return false;
+        }
+        let frame = self.received.split_to(FRAME_HEAD_BYTES + length);
+        match repaired(&frame) {
+            Some(repaired) => {
+                self.has_repaired = true;
+                self.ready.extend_from_slice(&repaired);
+            }
+            None => {
+                self.is_over = !self.has_repaired;
+                self.ready.unsplit(frame);
+            }
+        }
+        true
+    }
+}
+
+/// The length of a frame without its head.
+pub(super) fn payload_bytes(&[high, middle, low, ..]: &[u8; FRAME_HEAD_BYTES]) -> usize {
+    usize::from(high) << 16 | usize::from(middle) << 8 | usize::from(low)
+}
+
+/// The headers frame with a valid authority; `None` if its own is valid.
+fn repaired(frame: &[u8]) -> Option<Vec<u8>> {
+    let (place, value) = authority(frame)?;
+    if value.is_empty() || Authority::try_from(&value[..]).is_ok() {
+        return None;
+    }
+    let is_of_name = |byte: &u8| byte.is_ascii_alphanumeric() || *byte == b'.';
+    let allowed: Vec<u8> = value.iter().map(|byte| if is_of_name(byte) { *byte } else { b'-' }).collect();
+    let value = [&string_head(allowed.len())[..], &allowed].concat();
+    let mut repaired = [&frame[..place.start], &value, &frame[place.end..]].concat();
+    let length = repaired.len() - FRAME_HEAD_BYTES;
+    let [.., high, middle, low] = length.to_be_bytes();
+    repaired[..3].copy_from_slice(&[high, middle, low]);
+    (length <= FRAME_BYTES_MAX).then_some(repaired)
+}
+
+/// The value of `:authority` in a headers frame, and its position. `None` if the frame refers to an earlier value.
+fn authority(frame: &[u8]) -> Option<(Range<usize>, Vec<u8>)> {
+    let flags = frame[4];
+    let mut begin = FRAME_HEAD_BYTES;
+    let mut end = frame.len();
+    if flags & PADDED != 0 {
+        end = end.checked_sub((*frame.get(begin)?).into())?;
+        begin += 1;
+    }
+    if flags & PRIORITY != 0 {
+        begin += 5;
+    }
+    let mut block = Block { bytes: frame.get(..end)?, at: begin };
+    loop {
+        let first = *block.bytes.get(block.at)?;
+        // RFC 7541, section 6: an indexed field, a new table size, or a literal with or without an index.
+        let (prefix_bits, has_value) = match first {
+            0x80.. => (7, false),
+            0x40.. => (6, true),
+            0x20.. => (5, false),
+            _ => (4, true),
+        };
+        let index = block.integer(prefix_bits)?;
+        if !has_value {
+            continue;
+        }
+        if index == 0 {
+            block.string()?;
+        }
+        let begin = block.at;
+        let (is_coded, value) = block.string()?;
+        if index == AUTHORITY {
+            let mut decoded = value.to_vec();
+            if is_coded {
+                decoded.clear();
+                httlib_huffman::decode(value, &mut decoded, DecoderSpeed::FourBits).ok()?;
+            }
+            return Some((begin..block.at, decoded));
+        }
+    }
+}
+
+/// A header block in HPACK.
+struct Block<'a> {
+    bytes: &'a [u8],
+    at: usize,
+}
+
+impl<'a> Block<'a> {
+    /// Reads an integer (RFC 7541, section 5.1).
+    fn integer(&mut self, prefix_bits: u32) -> Option<usize> {
+        let most = (1 << prefix_bits) - 1;
+        let mut number = usize::from(*self.bytes.get(self.at)?) & most;
+        self.at += 1;
+        if number < most {
+            return Some(number);
+        }
+        for shift in [0, 7, 14] {
+            let byte = usize::from(*self.bytes.get(self.at)?);
+            self.at += 1;
+            number += (byte & 0x7f) << shift;
+            if byte & 0x80 == 0 {
+                return Some(number);
+            }
+        }
+        None
+    }
+
+    /// Reads a string (RFC 7541, section 5.2). Returns whether it is Huffman-coded, and its bytes.
+    fn string(&mut self) -> Option<(bool, &'a [u8])> {
+        let is_coded = self.bytes.get(self.at)? & 0x80 != 0;
+        let length = self.integer(7)?;
+        let string = self.bytes.get(self.at..self.at.checked_add(length)?)?;
+        self.at += length;
+        Some((is_coded, string))
+    }
+}
+
+/// The length prefix of a string without Huffman coding.
+fn string_head(length: usize) -> Vec<u8> {
+    let Some(mut rest) = length.checked_sub(0x7f) else { return vec![length.to_le_bytes()[0]] };
+    let mut head = vec![0x7f];
+    while rest >= 0x80 {
+        head.push(rest.to_le_bytes()[0] | 0x80);
+        rest >>= 7;
+    }
+    head.push(rest.to_le_bytes()[0]);
+    head
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,219 @@
+//! Flags of a member. They have etcd's names, variables and defaults. `settings.rs` checks them, and makes the settings of the member from them.
+//!
+//! If a flag is given twice, the last value counts. A flag overrides its environment variable, and both override the file.
+//! [`crate::config_sources`] reads these three. [`ignored_flags`] has the flags of etcd that this version ignores.
+
+mod address;
+mod audit;
+mod auth_flags;
+mod go_flags;
+pub(crate) mod ignored_flags;
+mod certificates;
+mod cluster;
+mod discovery;
+mod environment;
+mod file;
+mod port;
+mod secrets;
+mod settings;
+mod traces;
+mod upkeep;
+
+use std::path::PathBuf;
+
+use clap::{ArgAction, Args, ValueEnum};
+
+use audit::AuditFlags;
+use certificates::TlsFlags;
+use cluster::MembershipFlags;
+use discovery::DiscoveryFlags;
+use port::PortFlags;
+use secrets::SecretFlags;
+use traces::TraceFlags;
+use upkeep::UpkeepFlags;
+
+pub(crate) use address::{Listen, Place, Url, flag_of, is_peer_url_secured};
+pub(crate) use cluster::parse_members;
+pub(crate) use environment::{Variables, is_known_variable, of_environment, variables};
+pub(crate) use file::with_file;
+pub(crate) use settings::Settings;
+
+use auth_flags::AuthFlags;
+
+/// Unit of the history that automatic compaction keeps.
+#[derive(Clone, Copy, Debug, ValueEnum)]
+pub(crate) enum CompactionMode {
+    /// By age.
+    Periodic,
+    /// By number of revisions.
+    Revision,
+}
+
+/// Whether a new member may create the cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum ClusterState {
+    /// Creates the cluster if there is none.
+    New,
+    /// Only joins a cluster that exists.
+    Existing,
+}
+
+impl From<ClusterState> for node::ClusterState {
+    fn from(state: ClusterState) -> Self {
+        match state {
+            ClusterState::New => Self::New,
+            ClusterState::Existing => Self::Existing,
+        }
+    }
+}
+
+/// Format of log lines.
+#[derive(Clone, Copy, Debug, ValueEnum)]
+pub(crate) enum LogFormat {
+    /// Text, coloured on a terminal.
+    Console,
+    /// A JSON object per line, with etcd's keys level, ts and msg.
+    Json,
+}
+
+/// Flags of a member, each with etcd's name, variable and default.
+#[derive(Clone, Debug, Args)]
+#[command(mut_args(go_flags::with_optional_value))]
+pub(crate) struct ServerFlags {
+    /// Name of this member, unique in the cluster
+    #[arg(long, env = "ETCD_NAME", default_value = "default")]
+    name: String,
+    /// Data directory of this member [default: NAME.quorate]
+    #[arg(long, env = "ETCD_DATA_DIR")]
+    data_dir: Option<PathBuf>,
+    /// Directory of the write-ahead log [default: wal in the data directory]
+    #[arg(long, env = "ETCD_WAL_DIR")]
+    wal_dir: Option<PathBuf>,
+    /// YAML file of settings, in etcd's format; flags and environment variables override it
+    #[arg(long, env = "ETCD_CONFIG_FILE")]
+    pub(crate) config_file: Option<PathBuf>,
+    /// URLs to serve clients on: gRPC, JSON, REST, API docs and metrics on one port. Also unix://PATH and, with TLS, unixs://PATH
+    #[arg(long, help_heading = "Addresses", env = "ETCD_LISTEN_CLIENT_URLS", value_delimiter = ',', action = ArgAction::Set, default_value = "http://localhost:2379")]
+    listen_client_urls: Vec<String>,
+    /// URLs to serve HTTP without gRPC on; --listen-client-urls then serves only gRPC
+    #[arg(long, help_heading = "Addresses", env = "ETCD_LISTEN_CLIENT_HTTP_URLS", value_delimiter = ',', action = ArgAction::Set)]
+    listen_client_http_urls: Vec<String>,
+    /// Additional URLs that serve only metrics and health checks
+    #[arg(long, help_heading = "Addresses", env = "ETCD_LISTEN_METRICS_URLS", value_delimiter = ',', action = ArgAction::Set)]
+    listen_metrics_urls: Vec<String>,
+    /// Client URLs of this member in the member list [default: --listen-client-urls]
+    #[arg(long, help_heading = "Addresses", env = "ETCD_ADVERTISE_CLIENT_URLS", value_delimiter = ',', action = ArgAction::Set)]
+    advertise_client_urls: Vec<String>,
+    /// URLs to serve other members on. Also unix://PATH and, with TLS, unixs://PATH [default: http://localhost:2380; a single member also starts if this port is in use]
+    #[arg(long, help_heading = "Addresses", env = "ETCD_LISTEN_PEER_URLS", value_delimiter = ',', action = ArgAction::Set)]
+    listen_peer_urls: Vec<String>,
+    /// URLs at which the other members reach this one. Without --initial-cluster, the default is --listen-peer-urls
+    #[arg(
+        long,
+        help_heading = "Addresses",
+        env = "ETCD_INITIAL_ADVERTISE_PEER_URLS",
+        value_delimiter = ',',
+        action = ArgAction::Set,
+        default_value = cluster::DEFAULT_PEER_URL
+    )]
+    initial_advertise_peer_urls: Vec<String>,
+    /// Members of the cluster as NAME=URL,..., the same list on every member. A new member joins their cluster; if there is none, they create it
+    /// [default: this member alone]
+    #[arg(long, help_heading = "Cluster", env = "ETCD_INITIAL_CLUSTER", value_delimiter = ',', action = ArgAction::Set)]
+    initial_cluster: Vec<String>,
+    #[command(flatten, next_help_heading = "Cluster")]
+    discovery: DiscoveryFlags,
+    /// Whether a new member may create the cluster
+    #[arg(long, help_heading = "Cluster", env = "ETCD_INITIAL_CLUSTER_STATE", value_enum, default_value = "new")]
+    initial_cluster_state: ClusterState,
+    /// Makes a new cluster of this member alone, with its data, after the old cluster has lost its majority for good. Works once, and not while the
+    /// old cluster is alive
+    #[arg(long, help_heading = "Cluster", env = "ETCD_FORCE_NEW_CLUSTER")]
+    force_new_cluster: bool,
+    /// Name that tells clusters with the same peer URLs apart; the same on every member
+    #[arg(long, help_heading = "Cluster", env = "ETCD_INITIAL_CLUSTER_TOKEN", default_value = "etcd-cluster")]
+    initial_cluster_token: String,
+    #[command(flatten, next_help_heading = "Cluster")]
+    membership: MembershipFlags,
+    /// Interval of the leader's heartbeats, in milliseconds
+    #[arg(long, help_heading = "Cluster", env = "ETCD_HEARTBEAT_INTERVAL", default_value_t = 100)]
+    heartbeat_interval: u64,
+    /// Time without a heartbeat until an election, in milliseconds: at least 5 heartbeat intervals, at most 50000
+    #[arg(long, help_heading = "Cluster", env = "ETCD_ELECTION_TIMEOUT", default_value_t = 1000)]
+    election_timeout: u64,
+    /// Log entries after which the store is written to disk and old log files are deleted; 64 MiB of entries have the same effect
+    #[arg(long, help_heading = "Storage", env = "ETCD_SNAPSHOT_COUNT", default_value_t = 100_000)]
+    snapshot_count: u64,
+    /// Log entries kept for members that were away for a short time; a member that misses more receives the whole store
+    #[arg(
+        long,
+        help_heading = "Storage",
+        alias = "experimental-snapshot-catchup-entries",
+        env = "ETCD_SNAPSHOT_CATCHUP_ENTRIES",
+        default_value_t = node::CATCH_UP_ENTRIES
+    )]
+    snapshot_catchup_entries: u64,
+    #[command(flatten, next_help_heading = "TLS")]
+    tls: TlsFlags,
+    /// File with a secret that all members share; gives peer URLs with https:// TLS without certificate files
+    #[arg(long, help_heading = "TLS", env = "QUORATE_CLUSTER_SECRET_FILE")]
+    cluster_secret_file: Option<PathBuf>,
+    /// Refuses membership changes that could cost the quorum
+    #[arg(long, help_heading = "Cluster", env = "ETCD_STRICT_RECONFIG_CHECK", default_value_t = true)]
+    strict_reconfig_check: bool,
+    /// Maximum number of learners
+    #[arg(
+        long,
+        help_heading = "Cluster",
+        alias = "experimental-max-learners",
+        env = "ETCD_MAX_LEARNERS",
+        default_value_t = 1
+    )]
+    max_learners: usize,
+    /// Maximum number of operations in a branch of a transaction
+    #[arg(long, help_heading = "Clients", env = "ETCD_MAX_TXN_OPS", default_value_t = 128)]
+    max_txn_ops: usize,
+    /// Maximum size of a write, in bytes
+    #[arg(long, help_heading = "Clients", env = "ETCD_MAX_REQUEST_BYTES", default_value_t = 1_572_864)]
+    max_request_bytes: usize,
+    #[command(flatten, next_help_heading = "Clients")]
+    port: PortFlags,
+    /// Automatic compaction: by age, or by number of revisions
+    #[arg(long, help_heading = "Storage", env = "ETCD_AUTO_COMPACTION_MODE", value_enum, default_value = "periodic")]
+    auto_compaction_mode: CompactionMode,
+    /// History that automatic compaction keeps: a duration such as 30m, or a number of hours; in mode "revision" a number of revisions. 0 turns it
+    /// off
+    #[arg(long, help_heading = "Storage", env = "ETCD_AUTO_COMPACTION_RETENTION", default_value = "0")]
+    auto_compaction_retention: String,
+    /// Interval of progress notifications for idle watches, at least 100ms
+    #[arg(
+        long,
+        help_heading = "Clients",
+        alias = "experimental-watch-progress-notify-interval",
+        env = "ETCD_WATCH_PROGRESS_NOTIFY_INTERVAL",
+        default_value = "10m"
+    )]
+    watch_progress_notify_interval: String,
+    #[command(flatten, next_help_heading = "Storage")]
+    upkeep: UpkeepFlags,
+    #[command(flatten, next_help_heading = "Authentication and keys")]
+    secrets: SecretFlags,
+    #[command(flatten, next_help_heading = "Authentication and keys")]
+    auth: AuthFlags,
+    #[command(flatten, next_help_heading = "Logs")]
+    audit: AuditFlags,
+    #[command(flatten, next_help_heading = "Logs")]
+    traces: TraceFlags,
+    /// Least severe log lines to write: debug, info, warn or error; or a filter such as info,watch=debug
+    #[arg(long, help_heading = "Logs", env = "ETCD_LOG_LEVEL", default_value = "info")]
+    log_level: String,
+    /// Format of log lines
+    #[arg(long, help_heading = "Logs", env = "ETCD_LOG_FORMAT", value_enum, default_value = "console")]
+    log_format: LogFormat,
+    /// Destinations of log lines: default (stderr), stderr, stdout, discard, or files to append to
+    #[arg(long, help_heading = "Logs", env = "ETCD_LOG_OUTPUTS", value_delimiter = ',', action = ArgAction::Set, default_value = "default")]
+    log_outputs: Vec<String>,
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,218 @@
+//! Settings file in etcd's format: YAML with the names of flags as keys, and separate sections for TLS.
+//!
+//! etcd ignores flags and the environment if there is a file. Here, flags and the environment override the file. A setting in the file gets a warning
+//! if it is overridden or unknown. etcd silently ignores unknown settings.
+
+use std::collections::BTreeMap;
+use std::ffi::OsString;
+use std::path::Path;
+
+use anyhow::{Context, Result, bail};
+use clap::parser::ValueSource;
+use clap::{ArgMatches, CommandFactory};
+use serde_json::Value;
+
+use crate::command_line::Cli;
+use crate::config::{go_flags, ignored_flags};
+
+/// Sections of the file. Each maps its own names to those of flags.
+const SECTIONS: &[(&str, &[(&str, &str)])] = &[
+    (
+        "client-transport-security",
+        &[
+            ("cert-file", "cert-file"),
+            ("key-file", "key-file"),
+            ("client-cert-auth", "client-cert-auth"),
+            ("trusted-ca-file", "trusted-ca-file"),
+            ("auto-tls", "auto-tls"),
+            ("crl-file", "client-crl-file"),
+            ("allowed-hostname", "client-cert-allowed-hostname"),
+            ("client-cert-file", "client-cert-file"),
+            ("client-key-file", "client-key-file"),
+        ],
+    ),
+    (
+        "peer-transport-security",
+        &[
+            ("cert-file", "peer-cert-file"),
+            ("key-file", "peer-key-file"),
+            ("client-cert-auth", "peer-client-cert-auth"),
+            ("trusted-ca-file", "peer-trusted-ca-file"),
+            ("auto-tls", "peer-auto-tls"),
+            ("crl-file", "peer-crl-file"),
+            ("allowed-hostname", "peer-cert-allowed-hostname"),
+            ("allowed-cn", "peer-cert-allowed-cn"),
+        ],
+    ),
+];
+
+/// Settings that are durations. In a file, a number without a unit means nanoseconds.
+const DURATIONS: &[&str] =
+    &["corrupt-check-time", "grpc-keepalive-interval", "grpc-keepalive-timeout", "watch-progress-notify-interval"];
+
+/// Warnings for settings in the file that have no effect.
+pub(crate) type WithoutEffect = Vec<String>;
+
+/// Adds the settings in the file at `path` to `arguments`. `matches` are the parsed `arguments`.
+///
+/// # Errors
+///
+/// The file cannot be read, or has a value that no flag takes.
+pub(crate) fn with_file(
+    arguments: Vec<OsString>,
+    matches: &ArgMatches,
+    path: &Path,
+) -> Result<(Vec<OsString>, WithoutEffect)> {
+    let text = std::fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))?;
+    let Settings { named, unknown } = settings(&text).with_context(|| path.display().to_string())?;
+    let flags = Cli::command();
+    let mut arguments = arguments;
+    let mut without_effect = WithoutEffect::new();
+    let mut warn = |name: &str, why: &str| {
+        without_effect.push(format!("{}: {name} has no effect: {why}", path.display()));
+    };
+    for name in unknown {
+        warn(&name, "unknown setting");
+    }
+    for (name, value) in named {
+        let flag = go_flags::find(&flags, &name);
+        let said_elsewhere = flag.and_then(|flag| matches.value_source(flag.get_id().as_str()));
+        if said_elsewhere == Some(ValueSource::CommandLine) {
+            warn(&name, "a flag or an environment variable overrides it");
+        } else if flag.is_some() || ignored_flags::is_known(&name) {
+            arguments.push(format!("--{name}={value}").into());
+        } else {
+            warn(&name, "unknown setting");
+        }
+    }
+    Ok((arguments, without_effect))
+}
+
+/// Content of the settings file.
+#[derive(Debug, Default, PartialEq, Eq)]
+struct Settings {
+    /// Values by the names of flags.
+    named: BTreeMap<String, String>,
+    /// Unknown names in sections, as `SECTION.NAME`.
+    unknown: Vec<String>,
+}
+
+/// Parses the settings in `text`. Empty values count as absent.
+fn settings(text: &str) -> Result<Settings> {
+    let entries: Option<BTreeMap<String, Value>> =
+        serde_saphyr::from_str(text).context("the file is not a mapping in YAML")?;
+    let mut settings = Settings::default();
+    for (name, value) in entries.unwrap_or_default() {
+        match SECTIONS.iter().find(|(section, _)| *section == name) {
+            Some((section, names)) => add_section(section, names, value, &mut settings)?,
+            None => add(name, &value, &mut settings.named)?,
+        }
+    }
+    Ok(settings)
+}
+
+fn add_section(section: &str, names: &[(&str, &str)], value: Value, settings: &mut Settings) -> Result<()> {
+    let entries = match value {
+        Value::Null => return Ok(()),
+        Value::Object(entries) => entries,
+        Value::Bool(_) | Value::Number(_) | Value::String(_) | Value::Array(_) => bail!("{section} is not a mapping"),
+    };
+    for (name, value) in entries {
+        match names.iter().find(|(known, _)| *known == name) {
+            Some((_, flag)) => add((*flag).to_owned(), &value, &mut settings.named)?,
+            None => settings.unknown.push(format!("{section}.{name}")),
+        }
+    }
+    Ok(())
+}
+
+fn add(name: String, value: &Value, named: &mut BTreeMap<String, String>) -> Result<()> {
+    let Some(text) = text_of(value).with_context(|| format!("{name} has an invalid value"))? else {
+        return Ok(());
+    };
+    let is_nanoseconds = value.is_number() && DURATIONS.contains(&name.as_str());
+    named.insert(name, if is_nanoseconds { format!("{text}ns") } else { text });
+    Ok(())
+}
+
+/// Converts a value to the text for a flag. None if it is empty.
+fn text_of(value: &Value) -> Result<Option<String>> {
+    let text = match value {
+        Value::Null => return Ok(None),
+        Value::Bool(value) => value.to_string(),
+        Value::Number(value) => value.to_string(),
+        Value::String(value) => value.clone(),
+        Value::Array(values) => {
+            let parts = values.iter().map(|value| text_of(value).map(Option::unwrap_or_default));
+            parts.collect::<Result<Vec<_>>>()?.join(",")
+        }
+        Value::Object(_) => bail!("it is a mapping"),
+    };
+    Ok(Some(text).filter(|text| !text.is_empty()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_of_etcds_is_read_as_flags() {
+        let text = "
+            # what etcd's sample has
+            name: 'a'
+            data-dir:
+            heartbeat-interval: 100
+            listen-client-urls: http://localhost:2379,http://127.0.0.1:1
+            cors:
+            log-outputs: [stderr, /tmp/log]
+            strict-reconfig-check: false
+            grpc-keepalive-interval: 5000000000
+            client-transport-security:
+              cert-file: c.pem
+              client-cert-auth: true
+            peer-transport-security:
+              cert-file: p.pem
+              ca: unknown
+        ";
+        let expected = [
+            ("cert-file", "c.pem"),
+            ("client-cert-auth", "true"),
+            ("grpc-keepalive-interval", "5000000000ns"),
+            ("heartbeat-interval", "100"),
+            ("listen-client-urls", "http://localhost:2379,http://127.0.0.1:1"),
+            ("log-outputs", "stderr,/tmp/log"),
+            ("name", "a"),
+            ("peer-cert-file", "p.pem"),
+            ("strict-reconfig-check", "false"),
+        ];
+        let expected = expected.map(|(name, value)| (name.to_owned(), value.to_owned()));
+        let expected = Settings { named: expected.into(), unknown: vec!["peer-transport-security.ca".to_owned()] };
+        assert_eq!(settings(text).expect("a file"), expected);
+        assert_eq!(settings("# nothing\n").expect("an empty file"), Settings::default());
+    }
+
+    #[test]
+    fn what_is_no_setting_is_named() {
+        for (text, reason) in [
+            ("- a list", "not a mapping"),
+            ("name: {a: 1}", "name has an invalid value"),
+            ("client-transport-security: x", "not a mapping"),
+            ("name: a\nname: b", ""),
+        ] {
+            let error = format!("{:#}", settings(text).expect_err(text));
+            assert!(error.contains(reason), "{text}: {error}");
+        }
+    }
+
+    /// Random files are read as settings or refused, without a panic.
+    #[test]
+    fn files_of_settings_fuzzed() {
+        let good = "name: 'a'\ndata-dir:\nlisten-client-urls: http://localhost:2379\nlog-outputs: [stderr, \"x\"]\n\
+            grpc-keepalive-interval: 5000000000\nclient-transport-security:\n  cert-file: c.pem\n  client-cert-auth: true\n";
+        let anchors = "a: &a {b: [1, ~, 2.5]}\nc: *a\n? |\n  d\n: >-\n  e\n--- !!map\nf: 0x1F\n";
+        fuzz::run("files of settings", vec![good.into(), anchors.into()], |input| {
+            let Ok(text) = std::str::from_utf8(input) else { return "not text".to_owned() };
+            settings(text).map_or_else(|error| format!("{error:#}"), |settings| format!("{:?}", settings.named.keys()))
+        });
+    }
+}

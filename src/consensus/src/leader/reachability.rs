@@ -1,0 +1,142 @@
+//! Detects a leader that its followers cannot call, and makes it hand over.
+//!
+//! A leader sends heartbeats and entries over connections that it opens itself, so members follow it even if its own
+//! peer port is unreachable. But they forward their clients' writes and reads over connections that they open. So every
+//! follower calls its leader regularly, and the leader counts these calls. When a majority of the voters, without the
+//! leader, follows it but does not call it, the leader hands over to another member.
+//!
+//! The former leader cannot disturb the new one: the others refuse it their votes while they have a leader, and it
+//! lacks the newer entries.
+//!
+//! If only a minority cannot call the leader, it stays. These members serve neither writes nor linearizable reads; the
+//! others are not affected.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use model::Term;
+use tokio::time::{Instant, MissedTickBehavior, interval};
+
+use crate::Leadership;
+use crate::handle::Handle;
+
+/// Number of consecutive checks without a call after which a follower counts as unable to call. Checks are at least
+/// half a second apart: it can take three seconds to detect a lost connection and open it again.
+const LOOKS: u32 = 6;
+
+/// Calls the leader, or counts the calls of the followers.
+pub(crate) struct ReachabilityTask {
+    pub(crate) handle: Handle,
+    /// Time between two calls or checks, and timeout of a call.
+    pub(crate) interval: Duration,
+}
+
+impl ReachabilityTask {
+    /// Runs until it is dropped.
+    pub(crate) async fn run(self) {
+        let mut ticks = interval(self.interval);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut silent = Silent::default();
+        loop {
+            ticks.tick().await;
+            let called = std::mem::take(&mut *self.handle.recent_callers.lock());
+            let known = *self.handle.leadership().borrow();
+            match known {
+                // The call itself counts, not its answer.
+                Leadership::Follower { leader } => {
+                    self.handle.peers.ask_for_reads(leader.get(), None, self.interval).await;
+                }
+                Leadership::Leader { term } => self.look(term, &called, &mut silent).await,
+                Leadership::None => {}
+            }
+        }
+    }
+
+    /// Checks once, and hands over if necessary.
+    async fn look(&self, term: Term, called: &BTreeSet<u64>, silent: &mut Silent) {
+        #[cfg(feature = "seeded-bugs")]
+        if model::seeded_bug("leader that cannot be called") {
+            return;
+        }
+        let handle = &self.handle;
+        let others = handle.other_voters().into_iter().map(|voter| voter.get());
+        let following: Vec<u64> = others.filter(|voter| handle.progress(*voter).is_some()).collect();
+        if !handle.applied.roster.is_quorum(&silent.look(term, &following, called)) {
+            return;
+        }
+        let Some(target) = handle.successor(|_| true) else { return };
+        // The next attempt follows after as many checks again.
+        *silent = Silent::default();
+        let urls = handle.applied.roster.peer_urls(handle.config.member.get()).unwrap_or_default().join(",");
+        tracing::warn!(
+            urls,
+            "a majority of the members cannot reach this leader, which hands over: check its peer port and its peer URL"
+        );
+        if let Err(error) =
+            handle.hand_over_unreachable(term, target, Instant::now() + handle.config.election_timeout).await
+        {
+            tracing::warn!(%error, %target, "could not hand the leadership over");
+        }
+    }
+}
+
+/// Voters that follow this leader without calling it.
+#[derive(Debug, Default)]
+struct Silent {
+    /// The term in which this member leads.
+    term: Option<Term>,
+    /// Number of consecutive checks without a call. A check at which the voter did not follow does not count.
+    looks: BTreeMap<u64, u32>,
+}
+
+impl Silent {
+    /// Updates the counts, and returns the voters that apparently cannot call.
+    fn look(&mut self, term: Term, following: &[u64], called: &BTreeSet<u64>) -> Vec<u64> {
+        if self.term.replace(term) != Some(term) {
+            self.looks.clear();
+        }
+        self.looks.retain(|voter, _| !called.contains(voter));
+        for voter in following.iter().filter(|voter| !called.contains(*voter)) {
+            *self.looks.entry(*voter).or_default() += 1;
+        }
+        self.looks.iter().filter(|(_, looks)| **looks >= LOOKS).map(|(voter, _)| *voter).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const TERM: Term = Term::new(7);
+
+    /// The result of the last of `count` checks at which 2 and 3 follow and `called` have called.
+    fn looks(silent: &mut Silent, count: u32, called: &[u64]) -> Vec<u64> {
+        let called = called.iter().copied().collect();
+        (0..count).fold(Vec::new(), |_, _| silent.look(TERM, &[2, 3], &called))
+    }
+
+    #[test]
+    fn a_follower_that_does_not_call_for_long_counts_as_unable_to() {
+        let mut silent = Silent::default();
+        assert!(looks(&mut silent, LOOKS - 1, &[]).is_empty());
+        assert_eq!(looks(&mut silent, 1, &[]), [2, 3]);
+        assert_eq!(looks(&mut silent, 1, &[3]), [2], "one call is enough");
+        assert_eq!(looks(&mut silent, LOOKS - 1, &[]), [2]);
+        assert_eq!(looks(&mut silent, 1, &[]), [2, 3]);
+    }
+
+    #[test]
+    fn a_member_that_does_not_follow_need_not_call() {
+        let mut silent = Silent::default();
+        looks(&mut silent, LOOKS - 1, &[]);
+        assert_eq!(silent.look(TERM, &[2], &BTreeSet::new()), [2]);
+        assert_eq!(looks(&mut silent, 1, &[]), [2, 3]);
+    }
+
+    #[test]
+    fn a_later_term_has_a_count_of_its_own() {
+        let mut silent = Silent::default();
+        looks(&mut silent, LOOKS, &[]);
+        assert!(silent.look(Term::new(9), &[2, 3], &BTreeSet::new()).is_empty());
+    }
+}

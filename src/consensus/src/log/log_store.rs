@@ -1,0 +1,278 @@
+//! openraft's log store: the newest entries in memory, all of them in the WAL, and one writer thread between.
+//!
+//! Votes, entries and commit marks go through the one queue of that thread, so they reach the disk in order.
+//!
+//! | call | returns | durable |
+//! |---|---|---|
+//! | `save_vote` | after the fdatasync | on return |
+//! | `append` | at once, with the entries readable | when the callback runs; one fdatasync for all queued appends |
+//! | `save_committed` | at once | with the next entries, or soon after the last (`commit_mark`); a lost one is learned again |
+//! | `truncate_after` | at once; a committed entry is never truncated | with the entries that replace the truncated ones |
+//! | `purge` | at once | before a segment is deleted, and only up to a durable state |
+//!
+//! A disk error is a fault: it is reported to the owner and to openraft, and nothing is retried.
+
+use std::io;
+use std::sync::Arc;
+
+use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
+use parking_lot::Mutex;
+use tokio::sync::{Notify, watch};
+
+use crate::execution::Execution;
+use crate::fault::FaultReport;
+use crate::format::{encode_payload, encode_stored_membership};
+use crate::log::commit_mark::CommitMark;
+use crate::log::completions::Completions;
+use crate::log::log_cache::LogCache;
+use crate::log::log_reader::{LogReader, LogView};
+use crate::log::log_writer::LogWriter;
+use crate::log::opened_log::check_reach;
+use crate::log::owner::Owner;
+use crate::snapshot::{Durable, Flushed};
+use crate::types::{Entry, RaftLogId, TypeConfig, Vote, from_wal, model_log_id, to_wal};
+use crate::{Error, OpenedLog};
+
+/// The log store.
+pub(crate) struct LogStore {
+    view: Arc<LogView>,
+    pub(crate) writer: Arc<LogWriter>,
+    pub(crate) completions: Completions,
+    flushed: watch::Receiver<Flushed>,
+    /// The newest state that is durable or being installed. One that came from a peer may be ahead of the log.
+    installing: Option<RaftLogId>,
+}
+
+impl LogWriter {
+    /// Records durably that the state will become `durable`, which came from another member and may be ahead of the log.
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::settled`].
+    pub(crate) async fn installing(&self, durable: &Durable) -> Result<(), io::Error> {
+        let mark = |done| wal::Request::SaveSnapshot { snapshot: durable.mark(), done };
+        self.settled(mark).await.map_err(io::Error::other)
+    }
+}
+
+impl Durable {
+    pub(crate) fn mark(&self) -> wal::Snapshot {
+        wal::Snapshot { log_id: to_wal(self.last), data: encode_stored_membership(&self.membership) }
+    }
+}
+
+impl LogStore {
+    /// Takes over an open log, or creates it.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::ForeignData`] when it belongs to another member; [`Error::Log`]; [`Error::Thread`].
+    pub(crate) fn new(
+        opened: OpenedLog,
+        identity: Owner,
+        flushed: watch::Receiver<Flushed>,
+        fault: FaultReport,
+    ) -> Result<(Self, LogThread), Error> {
+        let execution = opened.execution();
+        let (log, recovered) = opened.of(identity)?;
+        if let Some(torn) = recovered.torn {
+            tracing::warn!(?torn, "removed an interrupted write from the end of the log");
+        }
+        let cache = LogCache::new(recovered.purged.map(from_wal), recovered.last.map(from_wal));
+        let view = Arc::new(LogView {
+            cache: Mutex::new(cache),
+            state: Mutex::new(recovered.state),
+            committed: Notify::new(),
+            disk: log.reader(),
+            execution: execution.clone(),
+            fault,
+        });
+        let on_fault = {
+            let view = view.clone();
+            Box::new(move |error| view.fault.report(Error::Log(error)))
+        };
+        let writer = Arc::new(execution.write_log(log, on_fault)?);
+        let thread = LogThread { view: view.clone(), writer: writer.clone(), execution };
+        let installing = recovered.snapshot.map(|mark| from_wal(mark.log_id));
+        Ok((Self { view, writer, completions: Completions::default(), flushed, installing }, thread))
+    }
+
+    /// Whether the log has neither an entry nor a vote: the first start of a member.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.view.cache.lock().last().is_none() && self.view.state.lock().voted_for.is_none()
+    }
+
+    /// Compares the state with the log. Only a state that came from a peer may be ahead; then the log begins after it.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::StateAheadOfLog`], [`Error::LogBehindState`] or [`Error::StateConflictsWithLog`]: a directory was
+    /// replaced, restored alone or lost. Continuing would apply entries twice, or never.
+    pub(crate) fn reconcile(&self, applied: Option<RaftLogId>) -> Result<(), Error> {
+        let mut cache = self.view.cache.lock();
+        check_reach(cache.first(), applied)?;
+        let Some(applied) = applied else { return Ok(()) };
+        match self.view.disk.log_id(applied.index).map(from_wal) {
+            Some(found) if found == applied => Ok(()),
+            // The process ended before the log was purged. Its entries there and after it were never committed.
+            Some(_) | None if self.installing == Some(applied) => {
+                *cache = LogCache::new(Some(applied), None);
+                self.writer.submit(wal::Request::Purge { upto: to_wal(applied), done: Box::new(drop) });
+                Ok(())
+            }
+            None => {
+                Err(Error::StateAheadOfLog { applied: model_log_id(applied), last: cache.last().map(model_log_id) })
+            }
+            Some(found) => {
+                Err(Error::StateConflictsWithLog { applied: model_log_id(applied), found: model_log_id(found) })
+            }
+        }
+    }
+
+    pub(crate) fn commit_mark(&self) -> CommitMark {
+        CommitMark { view: self.view.clone(), writer: self.writer.clone() }
+    }
+
+    /// Changes the record beside the entries, and returns the new one.
+    fn update_state(&self, change: impl FnOnce(&mut wal::State)) -> wal::State {
+        let mut state = self.view.state.lock();
+        change(&mut state);
+        *state
+    }
+}
+
+impl RaftLogStorage<TypeConfig> for LogStore {
+    type LogReader = LogReader;
+
+    async fn get_log_state(&mut self) -> Result<LogState<TypeConfig>, io::Error> {
+        let cache = self.view.cache.lock();
+        Ok(LogState { last_purged_log_id: cache.purged(), last_log_id: cache.last() })
+    }
+
+    async fn get_log_reader(&mut self) -> LogReader {
+        LogReader { shared: self.view.clone() }
+    }
+
+    async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
+        let state = self.update_state(|state| {
+            state.term = vote.leader_id().term;
+            state.voted_for = Some(vote.leader_id().voted_for);
+            state.is_vote_committed = vote.is_committed();
+        });
+        #[cfg(feature = "seeded-bugs")]
+        if model::seeded_bug("vote that is not saved") {
+            return Ok(());
+        }
+        let save = |done| wal::Request::SaveState { state, done: Some(done) };
+        self.writer.settled(save).await.map_err(io::Error::other)
+    }
+
+    async fn save_committed(&mut self, committed: Option<RaftLogId>) -> Result<(), io::Error> {
+        #[cfg(feature = "seeded-bugs")]
+        let committed = if model::seeded_bug("commit mark of what is not committed") {
+            self.view.cache.lock().last()
+        } else {
+            committed
+        };
+        // No caller waits for it, and a separate request would wake the writer once more for every group. So it is
+        // written with the next entries.
+        self.update_state(|state| state.commit = committed.map(to_wal));
+        self.view.committed.notify_one();
+        Ok(())
+    }
+
+    /// The commit index that the WAL recovered. It is never beyond the last entry.
+    async fn read_committed(&mut self) -> Result<Option<RaftLogId>, io::Error> {
+        Ok(self.view.state.lock().commit.map(from_wal))
+    }
+
+    async fn append<I>(&mut self, entries: I, flushed: IOFlushed<TypeConfig>) -> Result<(), io::Error>
+    where
+        I: IntoIterator<Item = Entry> + Send,
+        I::IntoIter: Send,
+    {
+        let entries = entries.into_iter();
+        let mut records = Vec::with_capacity(entries.size_hint().0);
+        let last = {
+            let mut cache = self.view.cache.lock();
+            for entry in entries {
+                let RaftLogId { leader_id, index } = entry.log_id;
+                records.push(wal::Entry { term: leader_id.term, index, payload: encode_payload(&entry.payload) });
+                cache.push(entry);
+            }
+            cache.evict(|id| self.view.is_on_disk(id));
+            cache.last()
+        };
+        let Some(last) = last.filter(|_| !records.is_empty()) else {
+            flushed.io_completed(Ok(()));
+            return Ok(());
+        };
+        #[cfg(feature = "seeded-bugs")]
+        if model::seeded_bug("acknowledgement before fsync") {
+            self.writer.submit(wal::Request::Append { state: None, entries: records, done: Box::new(drop) });
+            flushed.io_completed(Ok(()));
+            return Ok(());
+        }
+        let (view, completions) = (self.view.clone(), self.completions.clone());
+        let number = completions.begin(last, flushed);
+        let done = move |result: Result<(), Arc<wal::Error>>| match result {
+            Ok(()) => completions.succeed(number, |id| view.is_on_disk(id)),
+            Err(error) => completions.fail(&error),
+        };
+        let state = Some(*self.view.state.lock());
+        self.writer.submit(wal::Request::Append { state, entries: records, done: Box::new(done) });
+        Ok(())
+    }
+
+    async fn truncate_after(&mut self, last: Option<RaftLogId>) -> Result<(), io::Error> {
+        #[cfg(feature = "seeded-bugs")]
+        if model::seeded_bug("truncation that is forgotten") {
+            return Ok(());
+        }
+        let committed = self.view.state.lock().commit.map(from_wal);
+        if let Some(committed) = committed.filter(|committed| last.is_none_or(|last| last.index < committed.index)) {
+            self.view.fault.report(Error::CommittedEntryReplaced(model_log_id(committed)));
+            return Err(io::Error::other("a committed entry cannot be truncated"));
+        }
+        self.view.cache.lock().truncate_after(last);
+        Ok(())
+    }
+
+    async fn purge(&mut self, upto: RaftLogId) -> Result<(), io::Error> {
+        let snapshot = {
+            let flushed = self.flushed.borrow();
+            let durable = flushed.durable.as_ref().filter(|durable| durable.last.index >= upto.index);
+            let durable =
+                durable.ok_or_else(|| io::Error::other(format!("purge to {upto} before the state is on disk")))?;
+            durable.mark()
+        };
+        self.view.cache.lock().purge(upto);
+        // No caller waits for it: segments are deleted when both marks are on disk, and a failure reaches the fault
+        // callback.
+        self.writer.submit(wal::Request::SaveSnapshot { snapshot, done: Box::new(drop) });
+        self.writer.submit(wal::Request::Purge { upto: to_wal(upto), done: Box::new(drop) });
+        Ok(())
+    }
+}
+
+/// The writer's thread, for the shutdown.
+pub(crate) struct LogThread {
+    view: Arc<LogView>,
+    writer: Arc<LogWriter>,
+    execution: Execution,
+}
+
+impl LogThread {
+    /// Writes and syncs the queued requests, and ends the thread.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Log`].
+    pub(crate) async fn stop(self) -> Result<(), Error> {
+        self.writer.submit(wal::Request::SaveState { state: *self.view.state.lock(), done: None });
+        let result = self.writer.settled(|done| wal::Request::Shutdown { done }).await;
+        // Dropping the last handle joins the thread, which has no work left.
+        let _ = self.execution.blocking(move || drop(self.writer)).await;
+        result.map_err(Error::Log)
+    }
+}

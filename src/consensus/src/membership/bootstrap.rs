@@ -1,0 +1,345 @@
+//! Search for the cluster of a member that has no log.
+//!
+//! The member asks at all addresses in its settings. If it finds a cluster, it asks the leader for admission. If all
+//! listed members are waiting too, they found a cluster: each computes it from the ids and addresses that they
+//! exchange, with the same result. Two consecutive complete rounds must agree. Between them every listed disk was empty
+//! at one moment, so no empty cluster can appear beside a running one. A member also founds no cluster while it gets
+//! calls from members of a cluster that its settings do not list.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::{FutureExt, future};
+use model::{ClusterId, Level, MemberId};
+use parking_lot::Mutex;
+use proto::quoratepb as pb;
+use proto::quoratepb::change_members_response::Outcome;
+use tokio::time::{Instant, sleep, sleep_until};
+use transport::{Absent, Answer, Dialer, Header, Peer, PeerCall, PeerReply, ProbeResponse};
+
+use crate::log::owner::Owner;
+use crate::membership::probe::{PROBE_TIMEOUT, header_of_stranger, is_waiting, leader_of, probe_all};
+use crate::membership::roster::Member;
+use crate::peers::frames;
+use crate::types::{MemberInfo, VotingRole};
+use crate::{Error, OpenedLog};
+
+/// Pause between two rounds.
+const PAUSE: Duration = Duration::from_millis(250);
+
+/// Timeout of the admission by the leader.
+const ADMISSION_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Time after which a reason to wait is logged, because all members may be starting; and interval of the repetition.
+const QUIET: Duration = Duration::from_secs(5);
+const REMIND_AFTER: Duration = Duration::from_secs(60);
+
+/// Time for which a call proves that the caller's cluster is running. Its members call several times a second.
+const CALL_COUNTS_FOR: Duration = Duration::from_secs(10);
+
+/// Serves a peer to the other members. Each call replaces the previous peer.
+pub type Serve = Arc<dyn Fn(Arc<dyn Peer>) + Send + Sync>;
+
+/// Settings of a member without a log.
+#[derive(Clone, Debug)]
+pub struct NewMember {
+    /// Its entry in the membership.
+    pub info: MemberInfo,
+    /// Peer URLs of the other members in the settings, by name.
+    pub others: BTreeMap<String, Vec<String>>,
+    /// Token that separates clusters with overlapping addresses.
+    pub token: String,
+    /// Reason why it can only join a cluster; none if it may found one with the others.
+    pub joins_only: Option<&'static str>,
+    /// Time for which it can be called before it founds a cluster, so that members of an existing cluster can call it.
+    pub listens_for: Duration,
+    /// Derives the id of a new cluster from the ids of its first members.
+    pub cluster_id: fn(&[MemberId]) -> ClusterId,
+}
+
+/// Identity of a member, and the founders of its cluster; none when it joins one.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Bootstrap {
+    /// The cluster's id and the member's own.
+    pub identity: Owner,
+    /// The founders, including this member.
+    pub members: BTreeMap<MemberId, MemberInfo>,
+}
+
+/// Result of a round.
+enum Found {
+    /// The cluster of this member.
+    Place(Bootstrap),
+    /// Another id, with which this member has to ask again.
+    Id(MemberId),
+    /// All founders of the new cluster.
+    Founders(BTreeMap<MemberId, MemberInfo>),
+    /// No result yet, for this reason.
+    Nothing(String),
+}
+
+/// Waits until this member belongs to a cluster or can found one. `log` must be blank. Meanwhile it answers the probes
+/// of other members.
+///
+/// # Errors
+///
+/// [`Error::Log`], [`Error::Corrupt`]: its id cannot be stored. [`Error::UnsupportedLevel`]: the cluster needs another
+/// release.
+pub async fn find_cluster(
+    log: &OpenedLog,
+    new_member: &NewMember,
+    dialer: &dyn Dialer,
+    serve: &Serve,
+) -> Result<Bootstrap, Error> {
+    let id = log.waiting_id().await?;
+    #[cfg(feature = "seeded-bugs")]
+    let id = if model::seeded_bug("id kept after a lost log") { id_of(&new_member.info) } else { id };
+    let peers = new_member.others.values().map(|urls| dialer.dial(urls)).collect();
+    let mut search = Search { id, new_member, dialer, peers, calls: Calls::default() };
+    let (mut founders, mut report) = (None, Report::default());
+    serve(search.waiting());
+    let founds_from = Instant::now() + new_member.listens_for;
+    loop {
+        let found = search.round().await?;
+        #[cfg(feature = "seeded-bugs")]
+        if let Found::Founders(found) = &found
+            && model::seeded_bug("founding after one round")
+        {
+            founders = Some(found.clone());
+        }
+        match found {
+            Found::Place(initial_cluster) => return Ok(initial_cluster),
+            Found::Id(id) => {
+                log.keep_waiting_id(id).await?;
+                search.id = id;
+                serve(search.waiting());
+            }
+            Found::Founders(_) if Instant::now() < founds_from => sleep_until(founds_from).await,
+            Found::Founders(found) if founders.as_ref() == Some(&found) || new_member.others.is_empty() => {
+                // From here on this member has a cluster, but cannot answer for it yet.
+                serve(Arc::new(Absent));
+                let initial_cluster = search.initial_cluster(found);
+                let names: Vec<_> = initial_cluster.members.values().map(|info| info.name.as_str()).collect();
+                let cluster = initial_cluster.identity.cluster.get();
+                tracing::info!(
+                    cluster = format_args!("{cluster:x}"),
+                    members = names.join(","),
+                    "began a new, empty cluster"
+                );
+                return Ok(initial_cluster);
+            }
+            Found::Founders(found) => founders = Some(found),
+            Found::Nothing(reason) => {
+                founders = None;
+                report.note(reason);
+                sleep(PAUSE).await;
+            }
+        }
+    }
+}
+
+/// A new id for a member that has lost its data.
+#[cfg(feature = "seeded-bugs")]
+fn id_of(info: &MemberInfo) -> MemberId {
+    MemberId::new(info.peer_urls.concat().bytes().fold(1, |id: u64, byte| id.wrapping_mul(31) + u64::from(byte)))
+}
+
+/// Log of the reason why this member waits.
+#[derive(Default)]
+struct Report {
+    reason: String,
+    /// Time of the next log line.
+    due: Option<Instant>,
+}
+
+impl Report {
+    /// Logs a reason that has lasted for a while, and then once a minute.
+    fn note(&mut self, reason: String) {
+        let now = Instant::now();
+        if self.reason != reason {
+            *self = Self { reason, due: Some(now + QUIET) };
+        } else if self.due.is_some_and(|due| now >= due) {
+            tracing::warn!("{}", self.reason);
+            self.due = Some(now + REMIND_AFTER);
+        }
+    }
+}
+
+/// The latest call from a member of a cluster: the cluster and the time. Clones share it.
+#[derive(Clone, Default)]
+struct Calls(Arc<Mutex<Option<(u64, Instant)>>>);
+
+impl Calls {
+    fn note(&self, header: Option<Header>) {
+        if let Some(header) = header {
+            *self.0.lock() = Some((header.cluster_id, Instant::now()));
+        }
+    }
+
+    /// The cluster whose members call this one.
+    fn cluster(&self) -> Option<u64> {
+        let latest = *self.0.lock();
+        latest.filter(|(_, at)| at.elapsed() < CALL_COUNTS_FOR).map(|(cluster, _)| cluster)
+    }
+}
+
+/// Peer service of a member that waits for its cluster.
+struct Waiting {
+    member: Member,
+    token: String,
+    calls: Calls,
+}
+
+impl Peer for Waiting {
+    /// A member that a cluster calls founds no other one, so the others must not found one with it.
+    fn probe(&self, _timeout: Duration) -> Answer<ProbeResponse> {
+        let votes = self.member.votes && self.calls.cluster().is_none();
+        let member = Member { votes, ..self.member.clone() };
+        let (member_id, members, token) = (member.id.get(), vec![frames::member(&member)], self.token.clone());
+        future::ready(Ok(ProbeResponse { member_id, members, token, ..ProbeResponse::default() })).boxed()
+    }
+
+    /// Notes the calls of a leader, and of a member without one.
+    fn call(&self, call: PeerCall, timeout: Duration) -> Answer<PeerReply> {
+        if let PeerCall::Heartbeat(_) | PeerCall::PreVote(_) = call {
+            self.calls.note(call.header().copied());
+        }
+        Absent.call(call, timeout)
+    }
+}
+
+struct Search<'a> {
+    id: MemberId,
+    new_member: &'a NewMember,
+    dialer: &'a dyn Dialer,
+    /// The other members, ordered by name.
+    peers: Vec<Arc<dyn Peer>>,
+    calls: Calls,
+}
+
+impl Search<'_> {
+    /// This member's proposed entry. It can vote if it may found a cluster.
+    fn member(&self) -> Member {
+        Member { id: self.id, info: self.new_member.info.clone(), votes: self.new_member.joins_only.is_none() }
+    }
+
+    fn waiting(&self) -> Arc<dyn Peer> {
+        Arc::new(Waiting { member: self.member(), token: self.new_member.token.clone(), calls: self.calls.clone() })
+    }
+
+    fn initial_cluster(&self, members: BTreeMap<MemberId, MemberInfo>) -> Bootstrap {
+        let ids: Vec<_> = members.keys().copied().collect();
+        Bootstrap { identity: Owner { cluster: (self.new_member.cluster_id)(&ids), member: self.id }, members }
+    }
+
+    /// Asks all members once.
+    async fn round(&self) -> Result<Found, Error> {
+        let answers = probe_all(&self.peers, PROBE_TIMEOUT).await;
+        // Prefers a cluster with a leader. If there is none, prefers one that lists this member, then the successor of
+        // another cluster, then the member with the newest membership.
+        let rank = |answer: &&ProbeResponse| {
+            let has_place = answer.members.iter().any(|member| member.id == self.id.get());
+            let newest = answer.membership_log_id.map(|id| (id.term, id.index));
+            (answer.leader_id != 0, has_place, answer.succeeded.len(), newest)
+        };
+        match answers.iter().flatten().filter(|answer| !is_waiting(answer)).max_by_key(rank) {
+            Some(cluster) => {
+                Level::new(cluster.version).check_cluster()?;
+                Ok(self.join(cluster).await)
+            }
+            None => Ok(self.gather(&answers)),
+        }
+    }
+
+    /// The founders, if all listed members answer and wait, and no cluster calls.
+    fn gather(&self, answers: &[Option<ProbeResponse>]) -> Found {
+        if let Some(cluster) = self.calls.cluster() {
+            return Found::Nothing(format!(
+                "waiting for members of cluster {cluster:x}, which have just called this member: it joins them as soon as one answers at an \
+                 address in --initial-cluster. It has no data, and begins no new cluster beside them"
+            ));
+        }
+        let own = self.member();
+        let mut founders: BTreeMap<_, _> = own.votes.then_some((own.id, own.info)).into_iter().collect();
+        let (mut met, mut missing) = (vec![own.id], Vec::new());
+        for ((name, urls), answer) in self.new_member.others.iter().zip(answers) {
+            let member = answer.as_ref().and_then(|answer| answer.members.first()).cloned().map(frames::read_member);
+            let has_other_token = answer.as_ref().is_some_and(|answer| answer.token != self.new_member.token);
+            let reason = match member {
+                Some(_) if has_other_token => ", whose --initial-cluster-token is another one",
+                Some(Member { id, info, votes }) if !met.contains(&id) => {
+                    met.push(id);
+                    let is_needed = info.voting_role != VotingRole::Learner;
+                    founders.extend(votes.then_some((id, info)));
+                    if votes || !is_needed {
+                        continue;
+                    }
+                    ", which only joins a cluster that exists"
+                }
+                Some(_) => ", whose address leads to another member",
+                None => "",
+            };
+            missing.push(format!("{name} ({}){reason}", urls.join(",")));
+        }
+        if missing.is_empty() && own.votes {
+            return Found::Founders(founders);
+        }
+        Found::Nothing(match self.new_member.joins_only {
+            None => format!(
+                "waiting for {}: a new cluster begins when all members of --initial-cluster are there. If a member still has data, \
+                 add it to the list, and this one joins its cluster. Only if none has: take those that will never come out of the \
+                 list on all members, which then begin an empty cluster",
+                missing.join(", ")
+            ),
+            Some(why) => format!(
+                "waiting for a cluster to join, since {why}: no member of one answers at the addresses in --initial-cluster"
+            ),
+        })
+    }
+
+    /// Takes this member's place in a cluster, or asks the leader for one.
+    async fn join(&self, cluster: &ProbeResponse) -> Found {
+        let identity = Owner { cluster: ClusterId::new(cluster.cluster_id), member: self.id };
+        let members: BTreeMap<_, _> =
+            cluster.members.iter().cloned().map(frames::read_member).map(|member| (member.id, member.info)).collect();
+        // A member that an operator has added has no name until the leader has seen it.
+        if members.get(&self.id).is_some_and(|info| !info.name.is_empty()) {
+            let is_founding = cluster.membership_log_id.is_some_and(|id| id.index == 0);
+            return Found::Place(Bootstrap { identity, members: if is_founding { members } else { BTreeMap::new() } });
+        }
+        let name = format!("cluster {:x}", cluster.cluster_id);
+        let Some(leader) = leader_of(cluster) else {
+            return Found::Nothing(format!("waiting for {name} to elect a leader, which can admit this member"));
+        };
+        match self.ask(cluster, leader).await {
+            Some(Outcome::Members(_)) => {
+                match self.former(&members) {
+                    Some(id) => tracing::info!("joined {name}, where member {:x} had this name or address", id.get()),
+                    None => tracing::info!("joined {name}"),
+                }
+                Found::Place(Bootstrap { identity, members: BTreeMap::new() })
+            }
+            Some(Outcome::Place(id)) => Found::Id(MemberId::new(id)),
+            Some(Outcome::NotAdmitted(reason)) => Found::Nothing(format!("not admitted: {reason}")),
+            Some(_) | None => Found::Nothing(format!("waiting for the leader of {name}, which does not answer")),
+        }
+    }
+
+    /// The former member that this one replaces.
+    fn former(&self, members: &BTreeMap<MemberId, MemberInfo>) -> Option<MemberId> {
+        let own = &self.new_member.info;
+        let is_here = |info: &MemberInfo| info.peer_urls.iter().any(|url| own.peer_urls.contains(url));
+        let former = members.iter().find(|(id, info)| **id != self.id && (is_here(info) || info.name == own.name));
+        former.map(|(id, _)| *id)
+    }
+
+    async fn ask(&self, cluster: &ProbeResponse, leader: &pb::Member) -> Option<Outcome> {
+        let join =
+            pb::JoinRequest { member: Some(frames::member(&self.member())), token: self.new_member.token.clone() };
+        let change = Some(pb::change_members_request::Change::Join(join));
+        let request = pb::ChangeMembersRequest { header: Some(header_of_stranger(cluster, self.id)), change };
+        let leader = self.dialer.dial(&leader.peer_urls);
+        leader.change_members(request, ADMISSION_TIMEOUT).await.ok()?.outcome
+    }
+}

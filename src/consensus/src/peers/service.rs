@@ -1,0 +1,416 @@
+//! The peer service of this member: it checks the caller, and passes Raft's calls to openraft and the others to the
+//! handle.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use futures::{FutureExt, StreamExt, future, stream};
+use model::{ClusterId, LeaseId, Level, LogIndex, Revision};
+use openraft::raft::{AppendEntriesResponse, StreamAppendError, VoteRequest};
+use parking_lot::Mutex;
+use proto::quoratepb as pb;
+use proto::quoratepb::refusal::Reason;
+use tokio::sync::mpsc;
+use tokio::time::{Instant, timeout};
+use transport::{Answer, CallError, Header, Local, Peer, PeerCall, PeerReply, Requests, Responses};
+
+use crate::apply::machine;
+use crate::error::MembersError;
+use crate::fault::FaultReport;
+use crate::handle::Handle;
+use crate::leader::confirm_leader::vote_of;
+use crate::leader::keepalives::ASK_AGAIN;
+use crate::leader::known_commit::KnownCommit;
+use crate::leader::lease_authority::{LeaseAuthority, NotLeading};
+use crate::membership::join_requests::{Applicant, NotAdmitted};
+use crate::membership::members::{self, MemberRequest};
+use crate::membership::roster::members_of;
+use crate::peers::frames::{self, Malformed};
+use crate::peers::key_hashes::KeysHash;
+use crate::propose::forward;
+use crate::snapshot::receive::SnapshotReceiver;
+use crate::snapshot::send::SnapshotSender;
+use crate::types::{TypeConfig, model_log_id};
+use crate::{Error, Leadership, MemberChange};
+
+/// The answer of the lease keeper.
+type LeaseAnswer<T> = BoxFuture<'static, Result<T, NotLeading>>;
+
+/// The service.
+#[derive(Clone)]
+pub(crate) struct Service {
+    pub(crate) handle: Handle,
+    pub(crate) known_commit: KnownCommit,
+    pub(crate) snapshots: SnapshotReceiver,
+    /// Receives the ids of succeeded clusters whose members call (`removal`).
+    pub(crate) former: mpsc::Sender<ClusterId>,
+    pub(crate) fault: FaultReport,
+}
+
+impl Service {
+    /// Refuses calls that are not for this member, or that this build may not understand.
+    pub(crate) fn check(&self, header: Option<Header>) -> Result<Header, CallError> {
+        let config = &self.handle.config;
+        let local = Local { cluster_id: config.cluster.get(), member_id: config.member.get() };
+        if let Err(refusal) = transport::check(header.as_ref(), local) {
+            self.note_former(header);
+            return Err(CallError::Refused(refusal));
+        }
+        let header = frames::due(header, "no header")?;
+        self.check_level(&header)?;
+        if self.handle.applied.roster.has(header.from) {
+            self.handle.recent_callers.lock().insert(header.from);
+        }
+        Ok(header)
+    }
+
+    /// Reports a refused call from a cluster that this one has succeeded, because that cluster may still run.
+    fn note_former(&self, header: Option<Header>) {
+        for succession in self.handle.applied.reader.successions().unwrap_or_default() {
+            if header.is_some_and(|header| header.cluster_id == succession.cluster.get()) {
+                // A full channel already has such a report.
+                let _ = self.former.try_send(succession.cluster);
+            }
+        }
+    }
+
+    /// Refuses a sender at a level that this build does not support. If the level is newer, the cluster has moved on
+    /// without this member, which then stops.
+    fn check_level(&self, header: &Header) -> Result<(), CallError> {
+        let level = Level::new(header.version);
+        let Err(unsupported) = level.check_cluster() else { return Ok(()) };
+        if level > Level::NEWEST {
+            self.fault.report(unsupported.into());
+        }
+        let receiver = Some(self.handle.peers.header(header.from));
+        Err(CallError::Refused(pb::Refusal { reason: Reason::VersionUnsupported.into(), receiver }))
+    }
+
+    fn not_leader(&self) -> pb::NotLeader {
+        let status = self.handle.status();
+        pb::NotLeader { leader_id: status.leader.map_or(0, model::MemberId::get), term: status.term.get() }
+    }
+
+    /// Decodes a request for this member's vote. Some are refused before openraft sees them.
+    fn read_vote_request(&self, request: pb::VoteRequest) -> Result<VoteRequest<TypeConfig>, CallError> {
+        let request = frames::read_vote_request(request)?;
+        let may_elect = self.known_commit.may_elect(request.last_log_id, self.handle.last_log());
+        if may_elect { Ok(request) } else { Err(CallError::NotServing) }
+    }
+
+    /// The answer of this member's lease keeper, if the member leads.
+    async fn ask_authority<T>(
+        &self,
+        patience: Duration,
+        ask: impl Fn(&dyn LeaseAuthority) -> LeaseAnswer<T>,
+    ) -> Result<T, NotLeading> {
+        let authority = self.handle.lease_authority.get().filter(|_| !self.follows()).ok_or(NotLeading)?;
+        timeout(patience, self.handle.ask_as_leader(|| ask(&**authority))).await.unwrap_or(Err(NotLeading))
+    }
+
+    fn follows(&self) -> bool {
+        matches!(*self.handle.leadership().borrow(), Leadership::Follower { .. })
+    }
+
+    /// Answers a call of the member `from`, whose header was checked.
+    async fn answer(self, from: u64, call: PeerCall, timeout: Duration) -> Result<PeerReply, CallError> {
+        Ok(match call {
+            PeerCall::Heartbeat(request) => PeerReply::Heartbeat(self.heartbeat_now(request).await?),
+            PeerCall::Vote(request) => PeerReply::Vote(self.vote(request).await?),
+            PeerCall::PreVote(request) => PeerReply::PreVote(self.pre_vote(request).await?),
+            PeerCall::TransferLeader(request) => PeerReply::TransferLeader(self.follow_transfer(request).await?),
+            PeerCall::ReadIndex(request) => PeerReply::ReadIndex(self.read_index(from, request, timeout).await?),
+            PeerCall::Propose(request) => PeerReply::Propose(self.propose_all(request.commands, timeout).await),
+            PeerCall::RenewLeases(request) => PeerReply::RenewLeases(self.renew_leases(request, timeout).await),
+            PeerCall::LeaseLife(request) => PeerReply::LeaseLife(self.lease_life(request, timeout).await),
+            PeerCall::ChangeMembers(request) => PeerReply::ChangeMembers(match read_change(request)? {
+                MemberRequest::Change(change) => self.change_members_now(change, timeout).await,
+                MemberRequest::Admission(applicant) => self.admit_now(applicant, timeout).await,
+            }),
+            PeerCall::HashKeys(request) => PeerReply::HashKeys(self.hash_keys(request, timeout).await),
+            PeerCall::Report(request) => PeerReply::Report(self.handle.own_report(request.with_traffic)),
+            PeerCall::SnapshotProgress(request) => PeerReply::SnapshotProgress(self.say_progress(request).await?),
+        })
+    }
+
+    async fn vote(self, request: pb::VoteRequest) -> Result<pb::VoteResponse, CallError> {
+        let request = self.read_vote_request(request)?;
+        let response = self.handle.raft.vote(request).await.map_err(|_stopped| CallError::NotServing)?;
+        Ok(frames::vote_response(&response))
+    }
+
+    async fn pre_vote(self, request: pb::VoteRequest) -> Result<pb::VoteResponse, CallError> {
+        let request = self.read_vote_request(request)?;
+        let response = self.handle.raft.pre_vote(request).await.map_err(|_stopped| CallError::NotServing)?;
+        #[cfg(feature = "seeded-bugs")]
+        let response = openraft::raft::VoteResponse {
+            vote_granted: response.vote_granted || model::seeded_bug("pre-vote that is always granted"),
+            ..response
+        };
+        Ok(frames::vote_response(&response))
+    }
+
+    async fn follow_transfer(
+        self,
+        request: pb::TransferLeaderRequest,
+    ) -> Result<pb::TransferLeaderResponse, CallError> {
+        let request = frames::read_transfer(request)?;
+        let response = self.handle.raft.handle_transfer_leader(request).await;
+        Ok(frames::transferred(&response.map_err(|_stopped| CallError::NotServing)?))
+    }
+
+    async fn read_index(
+        self,
+        from: u64,
+        request: pb::ReadIndexRequest,
+        timeout: Duration,
+    ) -> Result<pb::ReadIndexResponse, CallError> {
+        use pb::read_index_response::Outcome;
+        let index = match request.vote {
+            Some(vote) if !self.follows() => {
+                let vote = frames::read_vote(Some(vote))?;
+                self.handle.index_for(from, vote, Instant::now() + timeout).await
+            }
+            Some(_) | None => None,
+        };
+        let outcome = match index {
+            // Readers compare only indexes, because a committed index has only one term.
+            Some(index) => Outcome::ReadLogId(pb::LogId { term: self.handle.term().get(), index }),
+            None => {
+                let vote = vote_of(&self.handle.raft).await.ok_or(CallError::NotServing)?;
+                Outcome::Vote(frames::vote(&vote))
+            }
+        };
+        Ok(pb::ReadIndexResponse { outcome: Some(outcome) })
+    }
+
+    async fn renew_leases(self, request: pb::RenewLeasesRequest, timeout: Duration) -> pb::RenewLeasesResponse {
+        use pb::renew_leases_response::Outcome;
+        let mut checked_at = request.checked_at.into_iter().map(LogIndex::new);
+        let leases = request.ids.into_iter().map(|id| (LeaseId::new(id), checked_at.next())).collect();
+        let renew = |authority: &dyn LeaseAuthority| {
+            // The sender has not applied `auth enable` yet. It asks again, and refuses its client after it has caught up.
+            if !request.is_checked && self.handle.applied.reader.is_auth_enabled() {
+                return future::ready(Err(NotLeading)).boxed();
+            }
+            authority.renew(Vec::clone(&leases)).map(Ok).boxed()
+        };
+        let outcome = match self.ask_authority(timeout, renew).await {
+            Ok(ttls) => {
+                let ttls = ttls.into_iter().map(|ttl| ttl.map_or(ASK_AGAIN, Option::unwrap_or_default)).collect();
+                Outcome::Renewed(pb::RenewedLeases { ttls })
+            }
+            Err(NotLeading) => Outcome::NotLeader(self.not_leader()),
+        };
+        pb::RenewLeasesResponse { outcome: Some(outcome) }
+    }
+
+    async fn lease_life(self, request: pb::LeaseLifeRequest, timeout: Duration) -> pb::LeaseLifeResponse {
+        use pb::lease_life_response::Outcome;
+        let ids: Vec<LeaseId> = request.ids.into_iter().map(LeaseId::new).collect();
+        let checked_at = request.checked_at.map(LogIndex::new);
+        let outcome = match self.ask_authority(timeout, |authority| authority.lives(ids.clone(), checked_at)).await {
+            Ok(lives) => {
+                let lives = lives.into_iter().map(Option::unwrap_or_default).collect();
+                Outcome::Lives(pb::LeaseLives { lives })
+            }
+            Err(NotLeading) => Outcome::NotLeader(self.not_leader()),
+        };
+        pb::LeaseLifeResponse { outcome: Some(outcome) }
+    }
+
+    async fn hash_keys(self, request: pb::HashKeysRequest, timeout: Duration) -> pb::HashKeysResponse {
+        use pb::hash_keys_response::Outcome;
+        let hash = match self.handle.hash_source.get() {
+            Some(source) => source.hash(Revision::new(request.revision), Instant::now() + timeout).await,
+            None => None,
+        };
+        let outcome = match hash {
+            Some(KeysHash { hash, compact_revision }) => {
+                Outcome::Hash(pb::KeysHash { crc32c: hash, compact_revision: compact_revision.get() })
+            }
+            None => Outcome::None(pb::NoKeysHash {}),
+        };
+        pb::HashKeysResponse { outcome: Some(outcome) }
+    }
+
+    /// The whole applied state, for a member that has lost its own.
+    async fn give_state(self, request: pb::FetchRequest) -> Result<Responses<pb::SnapshotChunk>, CallError> {
+        let from = self.check(request.header)?.from;
+        tracing::info!(to = format_args!("{from:x}"), "a member fetches the state");
+        machine::flush(&self.handle.raft).await.map_err(|_stopped| CallError::NotServing)?;
+        let snapshot = self.handle.raft.get_snapshot().await.map_err(|_stopped| CallError::NotServing)?;
+        let snapshot = snapshot.ok_or(CallError::NotServing)?;
+        let header = self.handle.peers.header(from);
+        let log_retention = self.handle.peers.log_retention().clone();
+        let frames = SnapshotSender::new(header, snapshot).frames(None, &log_retention);
+        let sent = stream::once(async move { log_retention.arrived(from) }).filter_map(|()| future::ready(None));
+        Ok(frames.map(Ok).chain(sent).boxed())
+    }
+
+    async fn open_append(
+        self,
+        mut requests: Requests<pb::AppendRequest>,
+    ) -> Result<Responses<pb::AppendResponse>, CallError> {
+        let first = requests.next().await.ok_or(Malformed("a stream without a request"))?;
+        self.check(first.header)?;
+        // A malformed request ends the stream of requests, and then that of responses with the reason.
+        let unreadable = Arc::new(Mutex::new(None));
+        let (noted, known_commit) = (unreadable.clone(), self.known_commit.clone());
+        let requests = stream::iter([first])
+            .chain(requests)
+            .map(frames::read_append)
+            .inspect(move |request| request.iter().for_each(|request| known_commit.told(request)))
+            .map(move |request| request.map_err(|malformed| *noted.lock() = Some(CallError::from(malformed))).ok());
+        let requests = requests.take_while(|request| future::ready(request.is_some())).filter_map(future::ready);
+        let results = self.handle.raft.stream_append(requests);
+        let last_heartbeat = self.handle.leader_lease.last_heartbeat.clone();
+        let responses = results.map(move |result| {
+            let result = result.map_err(|_stopped| CallError::NotServing)?;
+            if result.is_ok() {
+                last_heartbeat.note();
+            }
+            Ok(frames::appended(result))
+        });
+        let end = stream::once(async move { unreadable.lock().take() }).filter_map(future::ready).map(Err);
+        Ok(responses.chain(end).boxed())
+    }
+
+    async fn heartbeat_now(self, request: pb::AppendRequest) -> Result<pb::AppendResponse, CallError> {
+        let request = frames::read_append(request)?;
+        self.known_commit.told(&request);
+        let previous = request.prev_log_id;
+        let last = request.entries.last().map(|entry| entry.log_id).or(previous);
+        let response = self.handle.raft.append_entries(request).await.map_err(|_stopped| CallError::NotServing)?;
+        let result = match response {
+            AppendEntriesResponse::Success => Ok(last),
+            AppendEntriesResponse::PartialSuccess(matching) => Ok(matching),
+            // A heartbeat contains the log position that this member has acknowledged to that very leader.
+            AppendEntriesResponse::Conflict => {
+                let acknowledged = frames::due(previous, "a conflict before the first entry")?;
+                self.fault.report(Error::LostLog(model_log_id(acknowledged)));
+                return Err(CallError::NotServing);
+            }
+            AppendEntriesResponse::HigherVote(higher) => Err(StreamAppendError::HigherVote(higher)),
+        };
+        if result.is_ok() {
+            self.handle.leader_lease.last_heartbeat.note();
+        }
+        Ok(frames::appended(result))
+    }
+
+    /// Proposes the commands in order; the outcomes are returned together.
+    async fn propose_all(self, commands: Vec<Bytes>, timeout: Duration) -> pb::ProposeResponse {
+        if self.follows() {
+            let refused = |_| Err(crate::ProposeError::NoLeader);
+            let outcomes =
+                commands.into_iter().map(refused).map(|result| forward::outcome(result, || self.not_leader()));
+            return pb::ProposeResponse { outcomes: outcomes.collect() };
+        }
+        let deadline = Instant::now() + timeout;
+        let mut submitted = Vec::with_capacity(commands.len());
+        for command in commands {
+            // A copy: the frame holds many commands, and one kept command must not keep them all.
+            let command = Bytes::copy_from_slice(&command);
+            submitted.push(match state::check_forwarded(&command) {
+                Ok(()) => self.handle.submit(command),
+                Err(reason) => {
+                    tracing::warn!(%reason, "refused a forwarded command that must not be logged");
+                    // It was not proposed, and must not be sent to another leader.
+                    Err(crate::ProposeError::TooManyRequests)
+                }
+            });
+        }
+        let mut outcomes = Vec::with_capacity(submitted.len());
+        for proposal in submitted {
+            let result = match proposal {
+                Ok(proposal) => proposal.committed(deadline).await,
+                Err(error) => Err(error),
+            };
+            outcomes.push(forward::outcome(result, || self.not_leader()));
+        }
+        pb::ProposeResponse { outcomes }
+    }
+
+    async fn change_members_now(self, change: MemberChange, timeout: Duration) -> pb::ChangeMembersResponse {
+        use pb::change_members_response::Outcome;
+        let changed = if self.follows() {
+            Err(MembersError::NoLeader)
+        } else {
+            self.handle.change_members_here(&change, Instant::now() + timeout).await
+        };
+        let outcome = match changed {
+            Ok(members) => Outcome::Members(pb::Members { members: members.iter().map(frames::member).collect() }),
+            Err(error) => match members::refusal(error) {
+                Some(refusal) => Outcome::Refused(refusal),
+                None => Outcome::NotLeader(self.not_leader()),
+            },
+        };
+        pb::ChangeMembersResponse { outcome: Some(outcome) }
+    }
+
+    async fn admit_now(self, applicant: Applicant, timeout: Duration) -> pb::ChangeMembersResponse {
+        use pb::change_members_response::Outcome;
+        let outcome = match self.handle.admit_member(applicant, Instant::now() + timeout).await {
+            Ok(members) => Outcome::Members(pb::Members { members: members.iter().map(frames::member).collect() }),
+            Err(NotAdmitted::Place(id)) => Outcome::Place(id.get()),
+            Err(NotAdmitted::Refused(reason)) => Outcome::NotAdmitted(reason),
+            // The applicant asks again in any case.
+            Err(NotAdmitted::Members(_)) => Outcome::NotLeader(self.not_leader()),
+        };
+        pb::ChangeMembersResponse { outcome: Some(outcome) }
+    }
+}
+
+fn read_change(request: pb::ChangeMembersRequest) -> Result<MemberRequest, Malformed> {
+    members::decode(frames::due(request.change, "no change")?)
+}
+
+impl Peer for Service {
+    fn append(&self, requests: Requests<pb::AppendRequest>, _idle: Duration) -> Answer<Responses<pb::AppendResponse>> {
+        self.clone().open_append(requests).boxed()
+    }
+
+    fn call(&self, call: PeerCall, timeout: Duration) -> Answer<PeerReply> {
+        match self.check(call.header().copied()) {
+            Ok(header) => self.clone().answer(header.from, call, timeout).boxed(),
+            Err(refused) => future::ready(Err(refused)).boxed(),
+        }
+    }
+
+    /// Returns the newest committed membership. Founders have theirs before they can commit it. A member that stops
+    /// does not answer.
+    fn probe(&self, _timeout: Duration) -> Answer<pb::ProbeResponse> {
+        if self.handle.is_stopping.load(Ordering::Relaxed) {
+            return future::ready(Err(CallError::NotServing)).boxed();
+        }
+        let (committed, newest) = (self.handle.applied.roster.newest(), self.handle.effective_membership());
+        let known = if committed.log_id().is_some() { &committed } else { &*newest };
+        let successions = self.handle.applied.reader.successions().unwrap_or_default();
+        let response = pb::ProbeResponse {
+            cluster_id: self.handle.config.cluster.get(),
+            member_id: self.handle.config.member.get(),
+            version: self.handle.applied.roster.level().get(),
+            members: members_of(known).iter().map(frames::member).collect(),
+            leader_id: self.handle.status().leader.map_or(0, model::MemberId::get),
+            membership_log_id: (*known.log_id()).map(frames::log_id),
+            succeeded: successions.iter().map(frames::succession).collect(),
+            token: String::new(),
+        };
+        future::ready(Ok(response)).boxed()
+    }
+
+    fn snapshot(&self, chunks: Requests<pb::SnapshotChunk>, _idle: Duration) -> Answer<pb::SnapshotResponse> {
+        let service = self.clone();
+        // In a task of its own: a broken connection drops the call, but the received part is to be kept.
+        async move { crate::runtime::spawn(service.receive_snapshot(chunks)).await.unwrap_or(Err(CallError::NotServing)) }
+            .boxed()
+    }
+
+    fn fetch(&self, request: pb::FetchRequest, _idle: Duration) -> Answer<Responses<pb::SnapshotChunk>> {
+        self.clone().give_state(request).boxed()
+    }
+}

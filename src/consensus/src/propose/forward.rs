@@ -1,0 +1,176 @@
+//! Proposals of a follower, sent to its leader. Those that queue during a call share the next one, so that a busy
+//! follower costs the leader few calls.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::StreamExt;
+use futures::future::BoxFuture;
+use futures::stream::FuturesUnordered;
+use model::MemberId;
+use proto::quoratepb::propose_outcome::{Failure, Outcome};
+use proto::quoratepb::{NotLeader, ProposeOutcome, ProposeRequest};
+use tokio::sync::{mpsc, oneshot, watch};
+use tokio::time::{Instant, timeout};
+use transport::CallError;
+
+use crate::peers::{Peers, time_left};
+use crate::propose::batch::drain;
+use crate::{Committed, Leadership, ProposeError};
+
+/// Maximum number of waiting proposals. Admission keeps it below.
+pub(crate) const FORWARD_INBOX: usize = 8_192;
+
+/// Maximum number of proposals in one call.
+const BATCH_MAX: usize = 512;
+
+/// Maximum size of the proposals in one call in bytes; a single one may be larger.
+const BATCH_BYTES_MAX: usize = 1 << 20;
+
+/// Maximum number of concurrent calls. Few, so that proposals gather meanwhile; more than one, so that a slow commit
+/// does not stop the rest.
+const CALLS_MAX: usize = 4;
+
+/// Remaining time for the answers of a former leader.
+const FORMER_PATIENCE: Duration = Duration::from_secs(1);
+
+/// A proposal to send.
+pub(crate) struct Forward {
+    pub(super) leader: MemberId,
+    pub(super) payload: Bytes,
+    pub(super) deadline: Instant,
+    pub(super) answer: oneshot::Sender<Forwarded>,
+}
+
+/// Result of a forwarded proposal.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Forwarded {
+    /// The leader has applied the proposal as the entry with this index.
+    Applied(u64),
+    /// The leader has not proposed it. The proposal can be sent to another leader.
+    Again,
+    /// The leader has refused it.
+    TooManyRequests,
+    /// The outcome is unknown.
+    Unknown,
+}
+
+/// Sends the queued proposals.
+pub(crate) struct ForwardTask {
+    pub(crate) peers: Peers,
+    pub(crate) inbox: mpsc::Receiver<Forward>,
+    pub(crate) leadership: watch::Receiver<Leadership>,
+}
+
+impl ForwardTask {
+    /// Runs until it is dropped; the outcomes of proposals in progress are then unknown.
+    pub(crate) async fn run(mut self) {
+        let mut calls: FuturesUnordered<BoxFuture<'static, ()>> = FuturesUnordered::new();
+        // Calls to a former leader, which may be paused or cut off. The next leader does not wait for them.
+        let mut former = FuturesUnordered::new();
+        let mut queue = Vec::new();
+        loop {
+            while calls.len() < CALLS_MAX && !queue.is_empty() {
+                calls.push(self.call(take_batch(&mut queue)));
+            }
+            tokio::select! {
+                biased;
+                Some(()) = calls.next() => {}
+                Some(_) = former.next() => {}
+                Ok(()) = self.leadership.changed() => {
+                    former.extend(std::mem::take(&mut calls).into_iter().map(|call| timeout(FORMER_PATIENCE, call)));
+                    answer_all(std::mem::take(&mut queue), Forwarded::Again);
+                }
+                more = drain(&mut self.inbox, &mut queue, BATCH_MAX), if queue.is_empty() => if !more { break },
+            }
+        }
+        // All handles are gone, so there is nothing to do, but the task must not end before the others.
+        std::future::pending().await
+    }
+
+    fn call(&self, batch: Vec<Forward>) -> BoxFuture<'static, ()> {
+        let leader = batch.first().map_or(0, |forward| forward.leader.get());
+        let deadline = batch.iter().map(|forward| forward.deadline).max();
+        let Some((peer, deadline)) = self.peers.to(leader).zip(deadline) else {
+            answer_all(batch, Forwarded::Again);
+            return Box::pin(std::future::ready(()));
+        };
+        let header = Some(self.peers.header(leader));
+        let commands = batch.iter().map(|forward| forward.payload.clone()).collect();
+        let timeout = time_left(deadline);
+        let answer = peer.propose(ProposeRequest { header, commands }, timeout);
+        Box::pin(async move {
+            match answer.await {
+                Ok(response) => answer_each(batch, response.outcomes),
+                Err(error) => answer_all(batch, failed(&error)),
+            }
+        })
+    }
+}
+
+/// The next proposals for the leader of the first one, in their order, as many as fit in one call.
+fn take_batch(queue: &mut Vec<Forward>) -> Vec<Forward> {
+    let leader = queue.first().map(|forward| forward.leader);
+    let mut bytes = 0;
+    let fits = |forward: &&Forward| {
+        bytes += forward.payload.len();
+        Some(forward.leader) == leader && (bytes <= BATCH_BYTES_MAX || bytes == forward.payload.len())
+    };
+    let count = queue.iter().take_while(fits).count();
+    queue.drain(..count).collect()
+}
+
+fn answer_all(batch: Vec<Forward>, forwarded: Forwarded) {
+    for forward in batch {
+        // The proposer may have given up.
+        let _ = forward.answer.send(forwarded);
+    }
+}
+
+fn answer_each(batch: Vec<Forward>, outcomes: Vec<ProposeOutcome>) {
+    let outcomes = outcomes.into_iter().map(Some).chain(std::iter::repeat(None));
+    for (forward, outcome) in batch.into_iter().zip(outcomes) {
+        let _ = forward.answer.send(outcome.map_or(Forwarded::Unknown, read_outcome));
+    }
+}
+
+fn read_outcome(outcome: ProposeOutcome) -> Forwarded {
+    match outcome.outcome {
+        Some(Outcome::Applied(entry)) => Forwarded::Applied(entry.index),
+        Some(Outcome::NotLeader(_)) => Forwarded::Again,
+        Some(Outcome::Failure(failure)) => match Failure::try_from(failure) {
+            Ok(Failure::TooManyRequests) => Forwarded::TooManyRequests,
+            Ok(Failure::NotProposed | Failure::Stopped) => Forwarded::Again,
+            Ok(Failure::Unspecified | Failure::LeaderChanged | Failure::Timeout) | Err(_) => Forwarded::Unknown,
+        },
+        None => Forwarded::Unknown,
+    }
+}
+
+fn failed(error: &CallError) -> Forwarded {
+    #[cfg(feature = "seeded-bugs")]
+    if model::seeded_bug("proposal that is forwarded twice") {
+        return Forwarded::Again;
+    }
+    if error.may_have_happened() { Forwarded::Unknown } else { Forwarded::Again }
+}
+
+/// The leader's answer for a proposal of another member.
+pub(crate) fn outcome(
+    result: Result<Committed, ProposeError>,
+    not_leader: impl FnOnce() -> NotLeader,
+) -> ProposeOutcome {
+    let outcome = match result {
+        Ok(committed) => {
+            let model::LogId { term, index } = committed.log_id;
+            Outcome::Applied(proto::quoratepb::LogId { term: term.get(), index: index.get() })
+        }
+        Err(ProposeError::NotLeader(_) | ProposeError::NoLeader) => Outcome::NotLeader(not_leader()),
+        Err(ProposeError::TooManyRequests) => Outcome::Failure(Failure::TooManyRequests.into()),
+        Err(ProposeError::NotProposed) => Outcome::Failure(Failure::NotProposed.into()),
+        Err(ProposeError::Stopped) => Outcome::Failure(Failure::Stopped.into()),
+        Err(ProposeError::LeaderChanged | ProposeError::Interrupted) => Outcome::Failure(Failure::LeaderChanged.into()),
+        Err(ProposeError::Timeout | ProposeError::Overtaken) => Outcome::Failure(Failure::Timeout.into()),
+    };
+    ProposeOutcome { outcome: Some(outcome) }
+}

@@ -1,0 +1,130 @@
+//! Recovery of all data of a stopped member: its state, and every entry in its log, committed or not.
+//!
+//! A cluster that has lost its majority may have answered writes whose entries are not marked as committed in the
+//! survivor's log. So these are applied too, to a copy of the state; the member's own data stay unchanged. The copy
+//! becomes a backup, or the first member of a new cluster (etcd's `--force-new-cluster`). The new cluster has ids of
+//! its own, so that it cannot be mistaken for the former one, and records what it has taken over.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use model::{ClusterNote, Command, Identity, LogId, LogIndex, MemberId, Proposal, Succession};
+use state::{Export, Import, Machine, Options, RevisionBump, StorePlace};
+
+use crate::apply::machine::state_entry;
+use crate::format::encode_stored_membership;
+use crate::log::opened_log::check_reach;
+use crate::snapshot::Durable;
+use crate::snapshot::restore_backup::make_log;
+use crate::types::{MemberInfo, Membership, StoredMembership, next, raft_log_id};
+use crate::{Error, LogPlace, OpenedLog, Owner};
+
+/// Maximum size of a chunk in bytes when the state is copied.
+const CHUNK_BYTES_MAX: usize = 1 << 20;
+
+/// The other voters, according to the log of a member.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct OtherVoters {
+    /// The peer URLs of each, by id.
+    pub peer_urls: BTreeMap<MemberId, Vec<String>>,
+    /// Number of them that make a majority, together with the member itself if it votes.
+    pub majority: usize,
+}
+
+impl OpenedLog {
+    /// The other voters in the newest membership of the log. Reads all entries, and blocks on the disk.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Corrupt`], [`Error::Log`].
+    pub fn other_voters(&self) -> Result<OtherVoters, Error> {
+        let (Some(owner), Some(newest)) = (self.owner()?, self.newest_membership()?) else {
+            return Ok(OtherVoters::default());
+        };
+        let (own, others): (BTreeSet<u64>, BTreeSet<u64>) =
+            newest.voter_ids().partition(|id| *id == owner.member.get());
+        let majority = (own.len() + others.len()) / 2 + 1 - own.len();
+        let urls = |id| Some((MemberId::new(id), newest.get_node(&id)?.peer_urls.clone()));
+        Ok(OtherVoters { peer_urls: others.into_iter().filter_map(urls).collect(), majority })
+    }
+}
+
+/// A copy of a member's state with all entries of its log applied.
+pub struct RecoveredState {
+    former: Owner,
+    last: LogId,
+    place: Arc<dyn StorePlace>,
+    machine: Machine,
+}
+
+impl RecoveredState {
+    /// Copies the state in `from` to `to`, and applies all later entries of the log. Blocks on the disk.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::State`], [`Error::Log`], [`Error::Corrupt`], [`Error::LogBehindState`]: the data cannot be read, or
+    /// have a gap.
+    pub fn of(log: &OpenedLog, from: Arc<dyn StorePlace>, to: Arc<dyn StorePlace>) -> Result<Self, Error> {
+        let former = log.owner()?.ok_or(Error::Corrupt("there is no log"))?;
+        let original = Machine::open(from, Options::default())?;
+        let applied = original.applied().0.map(raft_log_id);
+        check_reach(log.first(), applied)?;
+        let mut import = Import::new(&to)?;
+        original.export()?.chunks(CHUNK_BYTES_MAX).try_for_each(|piece| import.write(piece?))?;
+        let mut machine = Machine::open_imported(import.finish()?, Options::default())?;
+        log.read_from(next(applied), |entries| {
+            machine.apply(entries.into_iter().map(state_entry).collect())?;
+            if let Some(flush) = machine.take_flush() {
+                flush.run()?;
+            }
+            Ok(())
+        })?;
+        machine.start_flush().run()?;
+        let last = machine.applied().0.ok_or(Error::Corrupt("nothing was ever written to the log"))?;
+        Ok(Self { former, last, place: to, machine })
+    }
+
+    /// The copy, for a backup.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::State`].
+    pub fn export(&self) -> Result<Export, Error> {
+        Ok(self.machine.export()?)
+    }
+
+    /// Makes the copy the state of the only member of a new cluster, and creates its log. Its revision is raised, so
+    /// that fencing tokens and revisions of the former cluster never return. The member must not be started before this
+    /// has returned. Blocks on the disk.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::State`], [`Error::Log`].
+    pub fn succeed(mut self, log: LogPlace, identity: Owner, info: MemberInfo, time_ms: u64) -> Result<(), Error> {
+        #[cfg(feature = "seeded-bugs")]
+        let identity = if model::seeded_bug("forced cluster that keeps its ids") { self.former } else { identity };
+        let behind = |count| LogId { index: LogIndex::new(self.last.index.get() + count), ..self.last };
+        let (joined, last) = (behind(1), behind(2));
+        let (member, name) = (identity.member.get(), info.name.clone());
+        let alone = Membership::new(vec![BTreeSet::from([member])], BTreeMap::from([(member, info)]));
+        let alone = alone.map_err(|error| Error::Config(format!("the member alone: {error}")))?;
+        let membership = StoredMembership::new(Some(raft_log_id(joined)), alone);
+        let succession = Succession { cluster: self.former.cluster, last: self.last, time_ms, name };
+        let note = Proposal {
+            id: 0,
+            proposed_at_ms: time_ms,
+            has_turn: false,
+            identity: Identity::cluster(),
+            command: Command::Cluster(ClusterNote::Succession(succession)),
+        };
+        let payloads = [
+            (joined, state::Payload::Membership(encode_stored_membership(&membership))),
+            (last, state::Payload::Command(note.encode())),
+        ];
+        self.machine.apply(payloads.map(|(log_id, payload)| state::Entry { log_id, payload }).into())?;
+        self.machine.start_flush().run()?;
+        drop(self.machine);
+        RevisionBump::USUAL.apply(&*self.place)?;
+        make_log(log, identity, &Durable { last: raft_log_id(last), membership })
+    }
+}

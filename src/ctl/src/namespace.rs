@@ -1,0 +1,89 @@
+//! Namespaces of locks, elections and sessions. A lock has the same keys here as in the REST API (`src/rest/src/request/resource.rs`). So a lock from the
+//! command line and a lock from REST exclude each other.
+
+use clap::Arg;
+use etcd_client::pb::PutRequest;
+use etcd_client::request::put;
+use serde_json::json;
+
+use crate::exit::Exit;
+
+/// Name of the flag.
+const FLAG: &str = "ns";
+
+/// Value of the flag for etcdctl's layout: the name of a lock is the prefix of its keys.
+const VERBATIM: &str = "-";
+
+/// Maximum length of a namespace in bytes.
+const NAMESPACE_BYTES_MAX: usize = 63;
+
+/// Maximum length of a name in bytes, before escaping.
+const NAME_BYTES_MAX: usize = 512;
+
+/// A namespace of locks, elections and sessions.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Namespace(String);
+
+impl Namespace {
+    /// Returns the flag `--ns`. etcdctl does not have it.
+    pub(crate) fn flag() -> Arg {
+        Arg::new(FLAG)
+            .long(FLAG)
+            .value_name("NAMESPACE")
+            .env("QUORATE_NAMESPACE")
+            .default_value("default")
+            .value_parser(Self::parse)
+            .global(true)
+            .help("Namespace; with -, the name of a lock or an election is the prefix of its keys, as in etcdctl")
+    }
+
+    /// Returns the value of the flag, if the command has the flag.
+    pub(crate) fn given(matches: &clap::ArgMatches) -> Option<Self> {
+        matches.subcommand()?.1.try_get_one::<Self>(FLAG).ok()?.cloned()
+    }
+
+    fn parse(text: &str) -> Result<Self, String> {
+        let is_word = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'-');
+        let starts_well = text.starts_with(|first: char| first.is_ascii_alphanumeric());
+        if text == VERBATIM || starts_well && text.len() <= NAMESPACE_BYTES_MAX && text.bytes().all(is_word) {
+            return Ok(Self(text.to_owned()));
+        }
+        Err(format!(
+            "a namespace has 1 to {NAMESPACE_BYTES_MAX} letters, digits, '.', '_' or '-', and begins with a letter or a digit"
+        ))
+    }
+
+    pub(crate) fn name(&self) -> &str {
+        &self.0
+    }
+
+    /// Returns the path of the namespace in the REST API.
+    pub(crate) fn url(&self) -> String {
+        format!("/v1/ns/{}", self.0)
+    }
+
+    /// Returns the name of a lock or an election for etcd's lock API: the prefix of its keys. `folder` is `locks` or `elections`.
+    pub(crate) fn etcd_name(&self, folder: &str, name: &str) -> Result<String, Exit> {
+        let is_dots = matches!(name, "." | "..");
+        if name.is_empty() || name.len() > NAME_BYTES_MAX || name.chars().any(char::is_control) || is_dots {
+            return Err(Exit::bad_args(format!(
+                "a name has 1 to {NAME_BYTES_MAX} bytes, no control characters, and is neither '.' nor '..'"
+            )));
+        }
+        if self.0 == VERBATIM {
+            return Ok(name.to_owned());
+        }
+        if name.starts_with('/') {
+            return Err(Exit::bad_args(format!(
+                "a name does not begin with \"/\"; for the one that etcdctl calls {name}, add: --ns -"
+            )));
+        }
+        Ok(format!("/{}/{folder}/{}", self.0, name.replace('%', "%25").replace('/', "%2F")))
+    }
+
+    /// Returns the write that makes a lease a session of the namespace. `client` is the name that others see.
+    pub(crate) fn session_record(&self, lease: i64, client: &str) -> PutRequest {
+        let record = json!({ "name": client });
+        PutRequest { lease, ..put(format!("/{}/_sessions/{lease:x}", self.0), record.to_string()) }
+    }
+}

@@ -1,0 +1,337 @@
+//! Binary form of a [`Proposal`]: the content of a log entry, and of a proposal that one member forwards to another.
+//!
+//! ```text
+//! proposal  = 1 id:u64 proposed_at_ms:u64 user:text auth_revision:u64 command
+//!           | 2 id:u64 proposed_at_ms:u64 user:text auth_revision:u64 grant:bytes command
+//! command   = tag:u8 fields          the rows of `wire!` below; a new meaning gets a new tag
+//! ```
+//!
+//! The first byte is greater by 16 if the proposal [has a turn](Proposal::has_turn).
+//!
+//! Decoding refuses unknown tags, trailing bytes and transactions nested deeper than [`DEPTH_MAX`]. `wire.rs` defines
+//! the forms of the fields.
+
+use std::sync::Arc;
+
+use bytes::{BufMut, Bytes, BytesMut};
+
+use crate::auth::GRANT_TOKEN;
+use crate::wire::{CodecError, Wire, put_bytes};
+use crate::{
+    Command, Compare, CompareResult, DeleteRequest, Grant, Identity, LeaseCheckpoint, Op, Operand, Proposal,
+    PutRequest, RangeRequest, SortOrder, SortTarget, TxnRequest, wire,
+};
+
+/// The first byte of a proposal.
+mod format {
+    /// Permissions are those of its user when it is applied.
+    pub(super) const PLAIN: u8 = 1;
+    /// The entry carries the rights that an access token grants.
+    pub(super) const GRANTED: u8 = 2;
+    /// A flag beside one of the numbers above.
+    pub(super) const HAS_TURN: u8 = 16;
+}
+
+/// Maximum nesting of transactions. The limit on operations is lower, so no valid request reaches it.
+pub const DEPTH_MAX: usize = 130;
+
+/// Bytes of a proposal before the user's name: format, id, time.
+const HEAD_BYTES: usize = 1 + 8 + 8;
+
+/// Bytes of a length.
+const LENGTH_BYTES: usize = 4;
+
+impl Proposal {
+    /// The binary form.
+    #[must_use]
+    pub fn encode(&self) -> Bytes {
+        let payload_bytes = match &self.command {
+            Command::Put(put) => put.key.len() + put.value.len(),
+            Command::Recipe(recipe) => recipe.len(),
+            _ => 128,
+        };
+        let mut out = BytesMut::with_capacity(96 + payload_bytes);
+        let Identity { user, auth_revision, grant, user_tenant: _ } = &self.identity;
+        let number = if grant.is_some() { format::GRANTED } else { format::PLAIN };
+        out.put_u8(if self.has_turn { number | format::HAS_TURN } else { number });
+        self.id.put(&mut out);
+        self.proposed_at_ms.put(&mut out);
+        user.put(&mut out);
+        auth_revision.put(&mut out);
+        if let Some(grant) = grant {
+            grant.encoded().put(&mut out);
+        }
+        self.command.put(&mut out);
+        out.freeze()
+    }
+
+    /// The proposal in `input`, whose memory it shares.
+    ///
+    /// # Errors
+    ///
+    /// [`CodecError`] when the bytes are not exactly one proposal.
+    pub fn decode(mut input: Bytes) -> Result<Self, CodecError> {
+        let from = &mut input;
+        let format = u8::get(from)?;
+        if !is_known(format) {
+            return Err(CodecError::new("unknown format number"));
+        }
+        let (id, proposed_at_ms) = (u64::get(from)?, u64::get(from)?);
+        let (user, auth_revision) = (String::get(from)?, u64::get(from)?);
+        let grant = match format & !format::HAS_TURN {
+            format::GRANTED => Some(Arc::new(Grant::decode(Bytes::get(from)?)?)),
+            _ => None,
+        };
+        let command = Command::decode(input)?;
+        let has_turn = format & format::HAS_TURN != 0;
+        Ok(Self {
+            id,
+            proposed_at_ms,
+            identity: Identity { user, auth_revision, grant, user_tenant: None },
+            command,
+            has_turn,
+        })
+    }
+
+    /// The id of the proposal in `encoded`, without decoding the rest; none if the bytes are no proposal.
+    #[must_use]
+    pub fn id_of(encoded: &[u8]) -> Option<u64> {
+        let (format, id) = encoded.get(..9)?.split_first()?;
+        is_known(*format).then(|| u64::from_le_bytes(id.try_into().expect("eight bytes")))
+    }
+
+    /// Whether the proposal in `encoded` releases something that other clients may wait for: it ends or shortens
+    /// a lease, or is a recipe for which `is_release` is true. Nothing is decoded.
+    #[must_use]
+    pub fn is_release(encoded: &[u8], is_release: impl FnOnce(&[u8]) -> bool) -> bool {
+        match command_of(encoded).and_then(<[u8]>::split_first) {
+            Some((&(LEASE_REVOKE | LEASE_EXPIRE | LEASE_SHORTEN), _)) => true,
+            Some((&RECIPE, rest)) => rest.get(LENGTH_BYTES..).is_some_and(is_release),
+            Some(_) | None => false,
+        }
+    }
+
+    /// Whether a keepalive or a login can wait for the proposal in `encoded`: it saves the remaining time of leases, or
+    /// grants a token. Only members create these commands. Nothing is decoded.
+    #[must_use]
+    pub fn is_vital(encoded: &[u8]) -> bool {
+        matches!(command_of(encoded), Some([LEASE_CHECKPOINT, ..] | [AUTH, GRANT_TOKEN, ..]))
+    }
+}
+
+const fn is_known(format: u8) -> bool {
+    matches!(format & !format::HAS_TURN, format::PLAIN | format::GRANTED)
+}
+
+/// The command of the proposal in `encoded`.
+fn command_of(encoded: &[u8]) -> Option<&[u8]> {
+    let auth_revision_bytes = 8;
+    let rest = after_bytes(encoded.get(HEAD_BYTES..)?)?.get(auth_revision_bytes..)?;
+    if encoded.first()? & !format::HAS_TURN == format::GRANTED { after_bytes(rest) } else { Some(rest) }
+}
+
+/// The rest of `encoded` after a length and as many bytes.
+fn after_bytes(encoded: &[u8]) -> Option<&[u8]> {
+    let (length, rest) = encoded.split_first_chunk::<LENGTH_BYTES>()?;
+    rest.get(usize::try_from(u32::from_le_bytes(*length)).ok()?..)
+}
+
+const LEASE_REVOKE: u8 = 6;
+const LEASE_CHECKPOINT: u8 = 7;
+const RECIPE: u8 = 8;
+const AUTH: u8 = 10;
+const LEASE_EXPIRE: u8 = 11;
+const GUARDED: u8 = 12;
+const LEASE_SHORTEN: u8 = 15;
+
+wire! { Command:
+    1 put => Put(put),
+    2 delete => Delete(delete),
+    3 txn => Txn(txn),
+    4 revision => Compact { revision },
+    5 id ttl => LeaseGrant { id, ttl, is_chosen: false },
+    LEASE_REVOKE id => LeaseRevoke { id },
+    LEASE_CHECKPOINT checkpoints => LeaseCheckpoint(checkpoints),
+    RECIPE payload => Recipe(payload),
+    AUTH change => Auth(change),
+    LEASE_EXPIRE id stay owner => LeaseExpire { id, stay, owner },
+    GUARDED guards command: unguarded => Guarded { guards, command },
+    13 id ttl => LeaseTtl { id, ttl },
+    14 id ttl => LeaseGrant { id, ttl, is_chosen: true },
+    LEASE_SHORTEN id remaining owner => LeaseShorten { id, remaining, owner },
+    20 change => Alarm(change),
+    21 target: downgrade => Downgrade { target },
+    22 change => SetQuota(change),
+    23 note => Cluster(note),
+    24 level => RaiseLevel(level),
+}
+
+wire!(LeaseCheckpoint { id, remaining });
+
+/// The command behind guards. A guarded command has no guards itself, so that decoding does not recurse.
+mod unguarded {
+    use super::{Bytes, BytesMut, CodecError, Command, GUARDED, Wire};
+
+    pub(super) fn put(command: &Command, out: &mut BytesMut) {
+        command.put(out);
+    }
+
+    pub(super) fn get(from: &mut Bytes) -> Result<Box<Command>, CodecError> {
+        match from.first() {
+            Some(&GUARDED) => Err(CodecError::new("a command that is guarded twice")),
+            _ => Wire::get(from),
+        }
+    }
+}
+
+/// The version of a downgrade: a flag, and bytes that are empty without it.
+mod downgrade {
+    use super::{Bytes, BytesMut, CodecError, Wire, put_bytes};
+
+    pub(super) fn put(target: &Option<Bytes>, out: &mut BytesMut) {
+        target.is_some().put(out);
+        put_bytes(target.as_deref().unwrap_or_default(), out);
+    }
+
+    pub(super) fn get(from: &mut Bytes) -> Result<Option<Bytes>, CodecError> {
+        match (bool::get(from)?, Bytes::get(from)?) {
+            (true, target) => Ok(Some(target)),
+            (false, none) if none.is_empty() => Ok(None),
+            (false, _) => Err(CodecError::new("the end of a downgrade with a version")),
+        }
+    }
+}
+
+impl Wire for PutRequest {
+    fn put(&self, out: &mut BytesMut) {
+        self.key.put(out);
+        self.value.put(out);
+        self.lease.put(out);
+        [self.prev_kv, self.ignore_value, self.ignore_lease].put(out);
+    }
+
+    fn get(from: &mut Bytes) -> Result<Self, CodecError> {
+        let (key, value, lease) = (Wire::get(from)?, Wire::get(from)?, Wire::get(from)?);
+        let [prev_kv, ignore_value, ignore_lease] = Wire::get(from)?;
+        Ok(Self { key, value, lease, prev_kv, ignore_value, ignore_lease })
+    }
+}
+
+wire!(DeleteRequest { range, prev_kv });
+
+wire! { SortOrder: 0 => None, 1 => Ascend, 2 => Descend }
+wire! { SortTarget: 0 => Key, 1 => Version, 2 => Create, 3 => Mod, 4 => Value }
+
+impl Wire for RangeRequest {
+    fn put(&self, out: &mut BytesMut) {
+        self.range.put(out);
+        self.limit.put(out);
+        self.revision.put(out);
+        self.order.put(out);
+        self.target.put(out);
+        [self.serializable, self.keys_only, self.count_only].put(out);
+        for bound in [self.min_mod_revision, self.max_mod_revision, self.min_create_revision, self.max_create_revision]
+        {
+            bound.put(out);
+        }
+    }
+
+    fn get(from: &mut Bytes) -> Result<Self, CodecError> {
+        let (range, limit, revision) = (Wire::get(from)?, Wire::get(from)?, Wire::get(from)?);
+        let (order, target) = (Wire::get(from)?, Wire::get(from)?);
+        let [serializable, keys_only, count_only] = Wire::get(from)?;
+        Ok(Self {
+            range,
+            limit,
+            revision,
+            order,
+            target,
+            serializable,
+            keys_only,
+            count_only,
+            min_mod_revision: Wire::get(from)?,
+            max_mod_revision: Wire::get(from)?,
+            min_create_revision: Wire::get(from)?,
+            max_create_revision: Wire::get(from)?,
+        })
+    }
+}
+
+wire!(Compare { range, result, operand });
+wire! { CompareResult: 0 => Equal, 1 => Greater, 2 => Less, 3 => NotEqual, 255 => Unknown }
+
+/// Every operand but a value is a number; an unknown one has the number zero.
+impl Wire for Operand {
+    fn put(&self, out: &mut BytesMut) {
+        let (kind, number) = match self {
+            Self::Version(version) => (0, *version),
+            Self::Create(revision) => (1, *revision),
+            Self::Mod(revision) => (2, *revision),
+            Self::Value(value) => {
+                out.put_u8(3);
+                return value.put(out);
+            }
+            Self::Lease(lease) => (4, *lease),
+            Self::Unknown => (255, 0),
+        };
+        out.put_u8(kind);
+        number.put(out);
+    }
+
+    fn get(from: &mut Bytes) -> Result<Self, CodecError> {
+        match u8::get(from)? {
+            0 => i64::get(from).map(Self::Version),
+            1 => i64::get(from).map(Self::Create),
+            2 => i64::get(from).map(Self::Mod),
+            3 => Bytes::get(from).map(Self::Value),
+            4 => i64::get(from).map(Self::Lease),
+            255 => i64::get(from).map(|_| Self::Unknown),
+            _ => Err(CodecError::new("unknown operand")),
+        }
+    }
+}
+
+/// Operations have the tags of the corresponding commands.
+impl Wire for TxnRequest {
+    fn put(&self, out: &mut BytesMut) {
+        self.compares.put(out);
+        for branch in [&self.success, &self.failure] {
+            out.put_u32_le(u32::try_from(branch.len()).expect("a transaction has few operations"));
+            for op in branch {
+                match op {
+                    Op::Range(range) => tagged(9, range, out),
+                    Op::Put(put) => tagged(1, put, out),
+                    Op::Delete(delete) => tagged(2, delete, out),
+                    Op::Txn(inner) => tagged(3, inner, out),
+                }
+            }
+        }
+    }
+
+    fn get(from: &mut Bytes) -> Result<Self, CodecError> {
+        get_txn(from, DEPTH_MAX)
+    }
+}
+
+fn tagged(tag: u8, op: &impl Wire, out: &mut BytesMut) {
+    out.put_u8(tag);
+    op.put(out);
+}
+
+fn get_txn(from: &mut Bytes, depth_left: usize) -> Result<TxnRequest, CodecError> {
+    let Some(depth_left) = depth_left.checked_sub(1) else {
+        return Err(CodecError::new("transactions nested too deeply"));
+    };
+    let op = |from: &mut Bytes| match u8::get(from)? {
+        9 => Wire::get(from).map(Op::Range),
+        1 => Wire::get(from).map(Op::Put),
+        2 => Wire::get(from).map(Op::Delete),
+        3 => get_txn(from, depth_left).map(Op::Txn),
+        _ => Err(CodecError::new("unknown operation")),
+    };
+    let branch = |from: &mut Bytes| -> Result<Vec<Op>, CodecError> { (0..u32::get(from)?).map(|_| op(from)).collect() };
+    Ok(TxnRequest { compares: Wire::get(from)?, success: branch(from)?, failure: branch(from)? })
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,56 @@
+//! Vocabulary of the whole project: plain values, without I/O, clock or async code.
+//!
+//! It has the numbers that must not be confused ([`Revision`], [`LogIndex`], [`LeaseId`] …), keys and ranges, requests
+//! and responses, the command of a log entry ([`Proposal`]) with its binary format, and the changes made by applying a
+//! group of entries ([`AppliedBatch`]). Names from etcd have the semantics of etcd 3.6.
+
+mod alarm;
+mod applied;
+mod auth;
+mod cluster_note;
+mod codec;
+mod command;
+mod durations;
+mod go_duration;
+mod grant;
+mod key;
+mod key_set;
+mod kv;
+mod level;
+mod namespace_quota;
+mod numbers;
+mod quota_cost;
+mod rejection;
+mod request;
+mod request_checks;
+mod response;
+mod rights;
+#[cfg(feature = "seeded-bugs")]
+mod seeded_bug;
+mod wire;
+
+pub use alarm::{Alarm, AlarmCause, AlarmChange, AlarmKind};
+pub use applied::{AppliedBatch, AuthChange, Change, LeaseChange};
+pub use auth::{AUTH_NAME_BYTES_MAX, Access, AuthCommand, Permission, ROOT, TokenDigest};
+pub use cluster_note::{ClusterNote, Succession};
+pub use codec::DEPTH_MAX;
+pub use command::{Command, Identity, LeaseCheckpoint, Proposal};
+pub use durations::{DurationCounts, Durations};
+pub use go_duration::{GoDurationError, go_duration};
+pub use grant::Grant;
+pub use key::KeyRange;
+pub use key_set::KeySet;
+pub use kv::{Event, EventKind, KeyValue};
+pub use level::UnsupportedLevel;
+pub use namespace_quota::{LimitedResource, NAMESPACE_BYTES_MAX, Quota, SetQuota, Usage, namespace_of};
+pub use numbers::{ClusterId, LeaseId, Level, LogId, LogIndex, MemberId, Revision, Term};
+pub use rejection::Rejection;
+pub use request::{
+    Compare, CompareResult, DeleteRequest, Op, Operand, PutRequest, RangeRequest, SortOrder, SortTarget, TxnRequest,
+};
+pub use request_checks::{KEY_BYTES_MAX, Limits, stored_key_bytes};
+pub use response::{DeleteResponse, OpResponse, PutResponse, RangeResponse, TxnResponse};
+pub use rights::{Right, RightSet, Rights};
+#[cfg(feature = "seeded-bugs")]
+pub use seeded_bug::seeded_bug;
+pub use wire::{CodecError, Wire, put_bytes};

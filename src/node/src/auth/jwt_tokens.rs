@@ -1,0 +1,159 @@
+//! JSON Web Tokens. A token contains its user, its expiry, and a revision of the auth store. After any change of users or roles, it gives no
+//! access to keys. Only the configured algorithm is accepted.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use jwt::{Algorithm, AlgorithmFamily, DecodingKey, EncodingKey, Header, Validation};
+use model::Identity;
+use serde::{Deserialize, Serialize};
+use thiserror::Error;
+
+use crate::auth::auth_config::{JwtConfig, is_symmetric};
+use crate::auth::verified_tokens::VerifiedTokens;
+
+/// Error in the key files.
+#[derive(Debug, Error)]
+pub enum JwtKeyError {
+    /// The file cannot be read.
+    #[error("key file {path}", path = path.display())]
+    File {
+        /// Path of the file.
+        path: PathBuf,
+        /// The cause.
+        source: std::io::Error,
+    },
+    /// The file has no key for the algorithm.
+    #[error("key file {path} holds no key for {algorithm} in PEM form (private ones of elliptic curves as PKCS #8)", path = path.display())]
+    Key {
+        /// Path of the file.
+        path: PathBuf,
+        /// Algorithm that needs the key.
+        algorithm: String,
+        /// The cause.
+        source: jwt::errors::Error,
+    },
+    /// The public key does not belong to the private key.
+    #[error("pub-key and priv-key do not belong together")]
+    Pair,
+}
+
+/// Claims of a token. The names are etcd's.
+#[derive(Debug, Serialize, Deserialize)]
+struct Claims {
+    username: String,
+    revision: u64,
+    /// Seconds since 1970.
+    exp: u64,
+}
+
+/// Signs and checks tokens.
+pub(crate) struct Jwt {
+    algorithm: Algorithm,
+    verifying: DecodingKey,
+    /// `None` if this member only checks tokens.
+    signing: Option<EncodingKey>,
+    validation: Validation,
+    ttl: Duration,
+    verified: VerifiedTokens,
+}
+
+impl Jwt {
+    /// Reads the keys.
+    pub(crate) fn load(config: &JwtConfig) -> Result<Self, JwtKeyError> {
+        let algorithm = config.algorithm;
+        let private = config.private_key.as_deref().map(|path| Ok((path, read(path)?))).transpose()?;
+        let public = config.public_key.as_deref().map(|path| Ok((path, read(path)?))).transpose()?;
+        let signing = private.as_ref().map(|(path, text)| signing_key(algorithm, path, text)).transpose()?;
+        let verifying = match (&public, &private) {
+            (_, Some((_, secret))) if is_symmetric(algorithm) => DecodingKey::from_secret(secret),
+            (Some((path, text)), _) => verifying_key(algorithm, path, text)?,
+            (None, Some((path, _))) => public_half(algorithm, path, signing.as_ref())?,
+            (None, None) => unreachable!("the configuration was refused without its key"),
+        };
+        let mut validation = Validation::new(algorithm);
+        validation.leeway = 0;
+        validation.validate_aud = false;
+        validation.set_required_spec_claims(&["exp"]);
+        let jwt =
+            Self { algorithm, verifying, signing, validation, ttl: config.ttl, verified: VerifiedTokens::default() };
+        jwt.check_pair()?;
+        Ok(jwt)
+    }
+
+    /// Refuses a pair that does not match: later only clients would notice it.
+    fn check_pair(&self) -> Result<(), JwtKeyError> {
+        let Some(token) = self.sign("", 0, u64::from(u32::MAX)) else { return Ok(()) };
+        self.identity(&token).map(drop).ok_or(JwtKeyError::Pair)
+    }
+
+    /// Signs a token for `user` at `now_ms`, in milliseconds since 1970. Returns `None` if this member only checks tokens.
+    pub(crate) fn token(&self, user: &str, auth_revision: u64, now_ms: u64) -> Option<String> {
+        self.sign(user, auth_revision, (now_ms / 1000).saturating_add(self.ttl.as_secs()))
+    }
+
+    fn sign(&self, user: &str, revision: u64, exp: u64) -> Option<String> {
+        let claims = Claims { username: user.to_owned(), revision, exp };
+        jwt::encode(&Header::new(self.algorithm), &claims, self.signing.as_ref()?).ok()
+    }
+
+    /// Returns the user of a token that is in the cache.
+    pub(crate) fn cached_user(&self, token: &str) -> Option<Identity> {
+        self.verified.identity(token, jwt::get_current_timestamp())
+    }
+
+    /// Returns the user of a token, or `None` if its signature is wrong or it has expired.
+    pub(crate) fn identity(&self, token: &str) -> Option<Identity> {
+        let now = jwt::get_current_timestamp();
+        if let Some(identity) = self.verified.identity(token, now) {
+            return Some(identity);
+        }
+        let decoded = jwt::decode::<Claims>(token, &self.verifying, &self.validation).ok()?;
+        let identity = Identity::of_user(decoded.claims.username, decoded.claims.revision);
+        self.verified.add(token, identity.clone(), decoded.claims.exp, now);
+        Some(identity)
+    }
+}
+
+impl std::fmt::Debug for Jwt {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Jwt").field("algorithm", &self.algorithm).finish_non_exhaustive()
+    }
+}
+
+fn read(path: &Path) -> Result<Vec<u8>, JwtKeyError> {
+    std::fs::read(path).map_err(|source| JwtKeyError::File { path: path.to_owned(), source })
+}
+
+fn signing_key(algorithm: Algorithm, path: &Path, text: &[u8]) -> Result<EncodingKey, JwtKeyError> {
+    let key = match algorithm.family() {
+        AlgorithmFamily::Hmac => Ok(EncodingKey::from_secret(text)),
+        AlgorithmFamily::Rsa => EncodingKey::from_rsa_pem(text),
+        AlgorithmFamily::Ec => EncodingKey::from_ec_pem(text),
+        AlgorithmFamily::Ed => EncodingKey::from_ed_pem(text),
+    };
+    key.map_err(|source| unusable(algorithm, path, source))
+}
+
+fn verifying_key(algorithm: Algorithm, path: &Path, text: &[u8]) -> Result<DecodingKey, JwtKeyError> {
+    let key = match algorithm.family() {
+        AlgorithmFamily::Hmac => Ok(DecodingKey::from_secret(text)),
+        AlgorithmFamily::Rsa => DecodingKey::from_rsa_pem(text),
+        AlgorithmFamily::Ec => DecodingKey::from_ec_pem(text),
+        AlgorithmFamily::Ed => DecodingKey::from_ed_pem(text),
+    };
+    key.map_err(|source| unusable(algorithm, path, source))
+}
+
+/// Returns the public key for the private key `signing`, which was read from `path`. Like etcd, this needs no `pub-key` beside a `priv-key`.
+fn public_half(algorithm: Algorithm, path: &Path, signing: Option<&EncodingKey>) -> Result<DecodingKey, JwtKeyError> {
+    let signing = signing.expect("a private key was read from the path");
+    jwt::verifying_half(signing, algorithm).map_err(|source| unusable(algorithm, path, source))
+}
+
+fn unusable(algorithm: Algorithm, path: &Path, source: jwt::errors::Error) -> JwtKeyError {
+    JwtKeyError::Key { path: path.to_owned(), algorithm: format!("{algorithm:?}"), source }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,168 @@
+//! Tokens of every algorithm, and invalid tokens.
+
+use base64::Engine;
+use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
+use rcgen::{KeyPair, PKCS_ECDSA_P256_SHA256, PKCS_ECDSA_P384_SHA384, PKCS_ED25519};
+
+use super::*;
+use crate::auth::auth_config::TokenKind;
+
+const NOW_MS: u64 = 4_000_000_000_000;
+
+fn load(directory: &Path, method: &str, public: Option<&str>, private: Option<&str>) -> Result<Jwt, JwtKeyError> {
+    let mut options = format!("jwt,sign-method={method},ttl=5m");
+    for (name, text) in [("pub-key", public), ("priv-key", private)] {
+        if let Some(text) = text {
+            let path = directory.join(name);
+            std::fs::write(&path, text).unwrap();
+            options += &format!(",{name}={}", path.display());
+        }
+    }
+    match options.parse().unwrap() {
+        TokenKind::Jwt(config) => Jwt::load(&config),
+        TokenKind::Simple => unreachable!("the text begins with jwt"),
+    }
+}
+
+fn pair(algorithm: &'static rcgen::SignatureAlgorithm) -> (String, String) {
+    let pair = KeyPair::generate_for(algorithm).unwrap();
+    (pair.public_key_pem(), pair.serialize_pem())
+}
+
+#[test]
+fn what_is_signed_is_accepted_by_who_has_the_key() {
+    let directory = tempfile::tempdir().unwrap();
+    let pairs = [("ES256", &PKCS_ECDSA_P256_SHA256), ("ES384", &PKCS_ECDSA_P384_SHA384), ("EdDSA", &PKCS_ED25519)];
+    for (method, algorithm) in pairs {
+        let (public, private) = pair(algorithm);
+        let jwt = load(directory.path(), method, Some(&public), Some(&private)).unwrap();
+        let token = jwt.token("u", 7, NOW_MS).unwrap();
+        let verifier = load(directory.path(), method, Some(&public), None).unwrap();
+        let identity = Identity::of_user("u".to_owned(), 7);
+        assert_eq!(verifier.identity(&token), Some(identity), "{method}");
+        assert_eq!(verifier.token("u", 7, NOW_MS), None, "it only checks");
+        let (other, _) = pair(algorithm);
+        assert_eq!(load(directory.path(), method, Some(&other), None).unwrap().identity(&token), None);
+        assert!(matches!(load(directory.path(), method, Some(&other), Some(&private)), Err(JwtKeyError::Pair)));
+    }
+}
+
+/// The most used Helm chart configures etcd with the private key alone, as `openssl genrsa` writes it.
+#[test]
+fn a_private_key_alone_signs_and_checks() {
+    let directory = tempfile::tempdir().unwrap();
+    let rsa = include_str!("../../../../issuers/src/tests/rsa.pem");
+    let older = STANDARD.encode(EncodingKey::from_rsa_pem(rsa.as_bytes()).unwrap().as_bytes());
+    let older = format!("-----BEGIN RSA PRIVATE KEY-----\n{older}\n-----END RSA PRIVATE KEY-----\n");
+    let (_, ec) = pair(&PKCS_ECDSA_P384_SHA384);
+    let (_, ed) = pair(&PKCS_ED25519);
+    for (method, private) in [("RS256", rsa), ("PS512", &older), ("ES384", &ec), ("EdDSA", &ed)] {
+        let jwt = load(directory.path(), method, None, Some(private)).expect(method);
+        let token = jwt.token("u", 7, NOW_MS).unwrap();
+        assert_eq!(jwt.identity(&token), Some(Identity::of_user("u".to_owned(), 7)), "{method}");
+    }
+}
+
+#[test]
+fn a_secret_signs_and_checks() {
+    let directory = tempfile::tempdir().unwrap();
+    for method in ["HS256", "HS384", "HS512"] {
+        let jwt = load(directory.path(), method, None, Some("a secret")).unwrap();
+        let token = jwt.token("u", 7, NOW_MS).unwrap();
+        assert_eq!(jwt.identity(&token).unwrap().auth_revision, 7);
+        assert!(load(directory.path(), method, None, Some("another")).unwrap().identity(&token).is_none());
+    }
+}
+
+/// An attacker can name another algorithm in a forged token than the configured one.
+#[test]
+fn a_forged_token_is_none() {
+    let directory = tempfile::tempdir().unwrap();
+    let (public, private) = pair(&PKCS_ECDSA_P256_SHA256);
+    let jwt = load(directory.path(), "ES256", Some(&public), Some(&private)).unwrap();
+    let token = jwt.token("u", 7, NOW_MS).unwrap();
+    let [header, claims, signature]: [&str; 3] = token.split('.').collect::<Vec<_>>().try_into().unwrap();
+    let encode = |text: &str| URL_SAFE_NO_PAD.encode(text);
+    let root = encode(r#"{"username":"root","revision":7,"exp":4294967295}"#);
+    let by_public_key = load(directory.path(), "HS256", None, Some(&public)).unwrap().token("root", 7, NOW_MS).unwrap();
+    let mut bent = signature.to_owned();
+    bent.replace_range(..1, if bent.starts_with('A') { "B" } else { "A" });
+    for forged in [
+        format!("{}.{claims}.", encode(r#"{"alg":"none","typ":"JWT"}"#)),
+        format!("{header}.{root}.{signature}"),
+        format!("{header}.{claims}."),
+        format!("{header}.{claims}.{bent}"),
+        format!("{header}.{claims}"),
+        by_public_key,
+        String::new(),
+    ] {
+        assert_eq!(jwt.identity(&forged), None, "{forged}");
+    }
+    assert!(jwt.identity(&token).is_some());
+}
+
+/// K33: the check has no tolerance for wrong clocks, so no token is valid after its expiry.
+#[test]
+fn k33_a_token_ends_on_time_and_says_all_that_it_must() {
+    let directory = tempfile::tempdir().unwrap();
+    let jwt = load(directory.path(), "HS256", None, Some("a secret")).unwrap();
+    assert_eq!(jwt.identity(&jwt.token("u", 7, 0).unwrap()), None, "it ended in 1970");
+    let now = jwt::get_current_timestamp();
+    assert_eq!(jwt.identity(&jwt.sign("u", 7, now - 1).unwrap()), None, "it has just ended");
+    assert!(jwt.identity(&jwt.sign("u", 7, now + 60).unwrap()).is_some());
+    let sign = |claims: serde_json::Value| {
+        jwt::encode(&Header::new(Algorithm::HS256), &claims, jwt.signing.as_ref().unwrap()).unwrap()
+    };
+    assert!(
+        jwt.identity(&sign(serde_json::json!({"username": "u", "revision": 7, "exp": 4_294_967_295_u64}))).is_some()
+    );
+    for claims in [
+        serde_json::json!({"username": "u", "revision": 7}),
+        serde_json::json!({"username": "u", "exp": 4_294_967_295_u64}),
+        serde_json::json!({"revision": 7, "exp": 4_294_967_295_u64}),
+        serde_json::json!({"username": 7, "revision": 7, "exp": 4_294_967_295_u64}),
+        serde_json::json!({"username": "u", "revision": -1, "exp": 4_294_967_295_u64}),
+    ] {
+        assert_eq!(jwt.identity(&sign(claims.clone())), None, "{claims}");
+    }
+}
+
+#[test]
+fn keys_that_are_none_are_named() {
+    let directory = tempfile::tempdir().unwrap();
+    let (public, _) = pair(&PKCS_ED25519);
+    for method in ["RS256", "PS256", "ES256"] {
+        assert!(
+            matches!(load(directory.path(), method, Some("no key"), None), Err(JwtKeyError::Key { .. })),
+            "{method}"
+        );
+    }
+    assert!(matches!(load(directory.path(), "EdDSA", Some(&public), Some("no key")), Err(JwtKeyError::Key { .. })));
+    let TokenKind::Jwt(config) = "jwt,sign-method=RS256,pub-key=/no/such/file".parse().unwrap() else { unreachable!() };
+    assert!(matches!(Jwt::load(&config), Err(JwtKeyError::File { .. })));
+}
+
+/// Headers and claims are decoded before the check of the signature, and claims with a valid signature after it. For every input, the
+/// identity comes from the token alone.
+#[test]
+fn tokens_fuzzed() {
+    let directory = tempfile::tempdir().unwrap();
+    let jwt = load(directory.path(), "HS256", None, Some("a secret")).unwrap();
+    let token = jwt.token("u", 7, NOW_MS).unwrap();
+    fuzz::run("tokens", vec![token.clone().into_bytes()], |input| {
+        let Ok(text) = std::str::from_utf8(input) else { return "not text".to_owned() };
+        match jwt::decode::<Claims>(text, &jwt.verifying, &jwt.validation) {
+            Ok(_) => {
+                assert_eq!(text, token, "a token that nobody signed");
+                "believed".to_owned()
+            }
+            Err(error) => error.to_string(),
+        }
+    });
+    let claims = br#"{"username":"u","revision":7,"exp":4294967295}"#.to_vec();
+    fuzz::run("claims of tokens", vec![claims], |input| {
+        let signed = format!("{}.{}", token.split('.').next().unwrap(), URL_SAFE_NO_PAD.encode(input));
+        let signature = jwt::sign(signed.as_bytes(), jwt.signing.as_ref().unwrap(), Algorithm::HS256).unwrap();
+        jwt.identity(&format!("{signed}.{signature}")).map_or("none", |_| "somebody").to_owned()
+    });
+}

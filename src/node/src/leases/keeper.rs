@@ -1,0 +1,424 @@
+//! The lease keeper: the task that keeps the clocks of leases, answers keepalives, and proposes to revoke expired leases.
+//!
+//! It owns the [`LeaseTable`] and follows the replicated facts. Its clocks run only while this member leads. Revocations and checkpoints are
+//! *proposed*, only to this member's own log, and only in the term in which they were decided. So a keeper that was deposed without noticing
+//! cannot end a lease that the next keeper has renewed.
+//!
+//! A keepalive is answered from memory and costs no log entry. First a quorum confirms that this member leads, as for a linearizable read,
+//! because the next keeper does not get the renewals of a deposed one. Many keepalives share one confirmation. If a checkpoint in the log gives
+//! the lease less time, the answer waits until the log has voided it.
+//!
+//! No decision depends on the wall clock. Deadlines, graces and paces use the leader's monotonic clock, remaining lives travel as durations, and
+//! the time of day in a proposal is for records. The wall clock is one of three parts of an id, and is never read back from it. So a clock that
+//! jumps by a day neither ends a lease nor keeps one.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use bytes::Bytes;
+use consensus::{KeepaliveResult, Leadership, LeaseAuthority, LeaseLife, NotLeading, send_to_shared};
+use futures::future::BoxFuture;
+use model::{AppliedBatch, Command, Identity, LeaseChange, LeaseId, LogIndex, Rejection, Term};
+use state::{DataSize, Reader};
+use tokio::sync::{mpsc, oneshot, watch as latest};
+use tokio::time::{Instant, sleep_until};
+
+use crate::context::Context;
+use crate::error::{Error, Unavailable};
+use crate::inbox::{Fact, FactReceiver};
+use crate::leases::checkpoints::{Checkpoints, KeepAliveAnswer};
+use crate::leases::revocations::Revocations;
+use crate::leases::table::{LeaseTable, Renewal};
+use crate::long_requests::wait_for_flush;
+use crate::request_size::{LONG, size_of_end};
+use crate::tasks::Tasks;
+
+/// Maximum number of requests that wait for the keeper.
+const REQUESTS_MAX: usize = 4096;
+
+/// Time until a failed revocation is tried again (etcd's figure).
+const RETRY_AFTER: Duration = Duration::from_secs(3);
+
+enum Request {
+    KeepAlive {
+        id: LeaseId,
+        checked_at: Option<LogIndex>,
+        answer: oneshot::Sender<KeepAliveAnswer>,
+    },
+    Lives {
+        ids: Vec<LeaseId>,
+        checked_at: Option<LogIndex>,
+        answer: oneshot::Sender<Result<Vec<Option<LeaseLife>>, Unavailable>>,
+    },
+}
+
+/// Handle of the keeper. For `checked_at` see [`LeaseAuthority`].
+#[derive(Clone, Debug)]
+pub(crate) struct KeeperHandle {
+    requests: mpsc::Sender<Request>,
+    leading: latest::Receiver<Option<Term>>,
+}
+
+impl KeeperHandle {
+    /// Renews a lease. Returns its TTL in seconds, or `None` if the lease does not exist.
+    ///
+    /// # Errors
+    ///
+    /// [`Unavailable::NoLeader`] when this member does not lead, or when the lease has expired and still exists. Ask again.
+    pub(crate) async fn keep_alive(&self, id: LeaseId, checked_at: Option<LogIndex>) -> KeepAliveAnswer {
+        self.ask(|answer| Request::KeepAlive { id, checked_at, answer }).await
+    }
+
+    /// Returns the remaining lives of leases, with `None` for each lease that does not exist.
+    ///
+    /// # Errors
+    ///
+    /// [`Unavailable::NoLeader`] when this member does not lead.
+    pub(crate) async fn lives(
+        &self,
+        ids: Vec<LeaseId>,
+        checked_at: Option<LogIndex>,
+    ) -> Result<Vec<Option<LeaseLife>>, Unavailable> {
+        self.ask(|answer| Request::Lives { ids, checked_at, answer }).await
+    }
+
+    /// Returns a channel with the term in which this member leads and the keeper's clocks run.
+    pub(crate) fn leading(&self) -> latest::Receiver<Option<Term>> {
+        self.leading.clone()
+    }
+
+    async fn ask<T>(
+        &self,
+        request: impl FnOnce(oneshot::Sender<Result<T, Unavailable>>) -> Request,
+    ) -> Result<T, Unavailable> {
+        let (answer, answered) = oneshot::channel();
+        send_to_shared(&self.requests, request(answer)).await.map_err(|_| Unavailable::Stopped)?;
+        answered.await.unwrap_or(Err(Unavailable::Stopped))
+    }
+}
+
+impl LeaseAuthority for KeeperHandle {
+    fn renew(&self, leases: Vec<(LeaseId, Option<LogIndex>)>) -> BoxFuture<'static, Vec<KeepaliveResult>> {
+        let keeper = self.clone();
+        Box::pin(async move {
+            let renewals = leases.into_iter().map(|(id, checked_at)| keeper.keep_alive(id, checked_at));
+            let renewed = futures::future::join_all(renewals).await;
+            renewed.into_iter().map(|ttl| ttl.map_err(|_unavailable| NotLeading)).collect()
+        })
+    }
+
+    fn lives(
+        &self,
+        ids: Vec<LeaseId>,
+        checked_at: Option<LogIndex>,
+    ) -> BoxFuture<'static, Result<Vec<Option<LeaseLife>>, NotLeading>> {
+        let keeper = self.clone();
+        Box::pin(async move { KeeperHandle::lives(&keeper, ids, checked_at).await.map_err(|_unavailable| NotLeading) })
+    }
+}
+
+/// The task.
+pub(crate) struct Keeper {
+    table: LeaseTable,
+    revocations: Revocations,
+    checkpoints: Checkpoints,
+    /// Index up to which the keeper has followed the log.
+    told: LogIndex,
+    /// Grants after `told` that the table already has. A further request must not start their clocks again.
+    early_grants: BTreeSet<(LogIndex, LeaseId)>,
+    /// The last known leader, and its term.
+    known: Option<(Leadership, Term)>,
+    /// Term in which this member leads, as far as the keeper has followed.
+    leading: latest::Sender<Option<Term>>,
+    /// Last term in which this member led.
+    led: Option<Term>,
+    grace: Duration,
+    context: Context,
+    facts: FactReceiver,
+    requests: mpsc::Receiver<Request>,
+    leadership: latest::Receiver<Leadership>,
+}
+
+/// Spawns a keeper with the present leases, which follows `facts`. A new leader gives each lease `grace` on top of its TTL.
+pub(crate) fn spawn(context: &Context, facts: FactReceiver, grace: Duration, tasks: &mut Tasks) -> KeeperHandle {
+    let (sender, requests) = mpsc::channel(REQUESTS_MAX);
+    let (leading, is_leading) = latest::channel(None);
+    let mut keeper = Keeper {
+        table: LeaseTable::default(),
+        revocations: Revocations::new(),
+        checkpoints: Checkpoints::default(),
+        told: LogIndex::default(),
+        early_grants: BTreeSet::new(),
+        known: None,
+        leading,
+        led: None,
+        grace,
+        context: context.clone(),
+        facts,
+        requests,
+        leadership: context.consensus.leadership(),
+    };
+    keeper.look_at_state();
+    tasks.spawn("lease keeper", keeper.run());
+    let handle = KeeperHandle { requests: sender, leading: is_leading };
+    context.consensus.serve_leases(Arc::new(handle.clone()));
+    handle
+}
+
+impl Keeper {
+    /// Runs until the apply worker is gone.
+    async fn run(mut self) {
+        self.follow_leadership();
+        loop {
+            let wake = [self.table.next_deadline(), self.checkpoints.next(&self.table), self.revocations.pause_end()];
+            let wake = wake.into_iter().flatten().min();
+            tokio::select! {
+                biased;
+                fact = self.facts.recv() => match fact {
+                    Some(fact) => self.take_in(fact),
+                    None => return,
+                },
+                changed = self.leadership.changed() => match changed {
+                    Ok(()) => self.follow_leadership(),
+                    Err(_) => return,
+                },
+                Some((id, result)) = self.revocations.ended() => self.revoked(id, result),
+                Some(request) = self.requests.recv() => self.answer(request),
+                proposed = self.checkpoints.proposed() => {
+                    self.checkpoints.answered(&mut self.table, proposed, self.told, Instant::now());
+                }
+                () = sleep_until(wake.unwrap_or_else(Instant::now)), if wake.is_some() => {}
+            }
+            self.revoke_due();
+            self.checkpoint_due();
+        }
+    }
+
+    fn take_in(&mut self, fact: Fact) {
+        match fact {
+            Fact::Applied(batch) => self.follow(&batch),
+            Fact::Missed => self.look_at_state(),
+        }
+        self.early_grants.clear();
+        self.checkpoints.told(&mut self.table, self.told);
+    }
+
+    fn follow(&mut self, batch: &AppliedBatch) {
+        for change in &batch.leases {
+            match *change {
+                LeaseChange::Granted { id, ttl } => self.table.grant(id, ttl, Instant::now()),
+                LeaseChange::TtlChanged { id, ttl } => self.table.change_ttl(id, ttl, Instant::now()),
+                LeaseChange::Checkpointed { id, remaining } => {
+                    self.table.checkpoint(id, remaining, Instant::now());
+                    self.table.shorten(id, remaining, Instant::now());
+                }
+                LeaseChange::Revoked { id } => self.forget(id),
+            }
+        }
+        self.told = batch.applied.index;
+    }
+
+    fn look_at_state(&mut self) {
+        let applied = self.context.reader.applied().map(|applied| applied.index);
+        self.facts.known(applied);
+        let facts: Vec<_> = self.context.reader.leases();
+        // A missed batch may have granted a new lease with the id of an earlier one.
+        for (id, ..) in &facts {
+            if self.context.reader.lease_granted_at(*id).is_some_and(|at| at > self.told) {
+                self.forget(*id);
+            }
+        }
+        for id in self.table.reconcile(&facts, Instant::now()) {
+            self.forget(id);
+        }
+        self.told = applied.unwrap_or_default().max(self.told);
+    }
+
+    fn forget(&mut self, id: LeaseId) {
+        self.table.remove(id);
+        self.revocations.cancel(id);
+    }
+
+    fn follow_leadership(&mut self) {
+        let leadership = *self.leadership.borrow_and_update();
+        if leadership != Leadership::None {
+            self.context.metrics.leader_changes.fetch_add(1, Ordering::Relaxed);
+            let known = Some((leadership, self.context.consensus.term()));
+            if self.known != known {
+                self.known = known;
+                self.table.leader_changed(Instant::now());
+            }
+        }
+        let term = match leadership {
+            Leadership::Leader { term } => Some(term),
+            Leadership::Follower { .. } | Leadership::None => None,
+        };
+        #[cfg(feature = "seeded-bugs")]
+        let term = term.or(model::seeded_bug("expiry by a follower").then(|| self.context.consensus.term()));
+        // The channel has only the newest leadership. So a term in between may have been missed, with renewals by its leader that this member
+        // does not have.
+        if self.leading.send_replace(term) == term {
+            return;
+        }
+        self.table.demote(Instant::now());
+        // Proposals under the old clocks do not apply to the new ones.
+        self.revocations = Revocations::new();
+        self.checkpoints.abandon();
+        if term.is_some() {
+            // These facts are older than the change of leadership.
+            self.catch_up();
+            if std::mem::replace(&mut self.led, term) == term {
+                self.table.resume(Instant::now(), self.grace, tenants(&self.context.reader));
+            } else {
+                self.context.metrics.leads_since_ms.store(self.context.proposer.wall_clock_ms(), Ordering::Relaxed);
+                self.table.promote(Instant::now(), self.grace, tenants(&self.context.reader));
+            }
+        }
+    }
+
+    /// Follows the facts that are in the inbox.
+    fn catch_up(&mut self) {
+        while let Some(fact) = self.facts.try_recv() {
+            self.take_in(fact);
+        }
+    }
+
+    /// Returns the term in which this keeper decides about leases. Its clocks then run, and those of no other member do.
+    fn authority(&self) -> Option<Term> {
+        let term = (*self.leading.borrow())?;
+        self.context.consensus.is_confirmed_leader_in(term).then_some(term)
+    }
+
+    /// Answers a request. A failure to send the answer is ignored, because the client has then gone.
+    fn answer(&mut self, request: Request) {
+        match request {
+            Request::KeepAlive { id, checked_at, answer } => self.renew(id, checked_at, answer),
+            Request::Lives { ids, checked_at, answer } => {
+                let _ = answer.send(self.lives(&ids, checked_at));
+            }
+        }
+    }
+
+    fn lives(&mut self, ids: &[LeaseId], checked_at: Option<LogIndex>) -> Result<Vec<Option<LeaseLife>>, Unavailable> {
+        self.authority().ok_or(Unavailable::NoLeader)?;
+        Ok(ids
+            .iter()
+            .map(|id| if self.find(*id, checked_at) { self.table.life(*id, Instant::now()) } else { None })
+            .collect())
+    }
+
+    /// Returns whether a lease exists that was granted at or before `checked_at`. The table then has it.
+    ///
+    /// A client can have the answer to a grant or a revocation before the keeper has its batch. The keeper then reads the lease from the state.
+    /// It reads no other lease, because clients can cause this at will.
+    fn find(&mut self, id: LeaseId, checked_at: Option<LogIndex>) -> bool {
+        let mut granted_at = self.context.reader.lease_granted_at(id);
+        if granted_at.is_some_and(|at| at > self.told) {
+            // Batches in the inbox are older than the state.
+            self.catch_up();
+            granted_at = self.context.reader.lease_granted_at(id);
+        }
+        let Some(at) = granted_at.filter(|at| checked_at.is_none_or(|checked_at| *at <= checked_at)) else {
+            return false;
+        };
+        let is_early = at > self.told && self.early_grants.insert((at, id));
+        if is_early || !self.table.contains(id) {
+            let reader = &self.context.reader;
+            let Some(lease) = reader.lease(id).filter(|_| reader.lease_granted_at(id) == Some(at)) else {
+                return false;
+            };
+            self.table.grant(id, lease.ttl, Instant::now());
+            self.table.checkpoint(id, lease.remaining, Instant::now());
+        }
+        true
+    }
+
+    /// Answers a keepalive: at once, or after the log has voided a checkpoint.
+    fn renew(&mut self, id: LeaseId, checked_at: Option<LogIndex>, answer: oneshot::Sender<KeepAliveAnswer>) {
+        if self.authority().is_none() {
+            let _ = answer.send(Err(Unavailable::NoLeader));
+            return;
+        }
+        let renewal = if self.find(id, checked_at) { self.table.renew(id, Instant::now()) } else { Renewal::Unknown };
+        match renewal {
+            Renewal::Unknown => drop(answer.send(Ok(None))),
+            Renewal::Renewed { ttl } => {
+                self.context.metrics.leases_renewed.fetch_add(1, Ordering::Relaxed);
+                let _ = answer.send(Ok(Some(ttl)));
+            }
+            Renewal::Checkpointed { ttl } => self.checkpoints.void(id, ttl, answer),
+            // The revocation can wait for minutes. A keepalive that waited here would block all others in the call of its follower.
+            Renewal::Ending => drop(answer.send(Err(Unavailable::NoLeader))),
+        }
+    }
+
+    fn revoke_due(&mut self) {
+        if self.leading.borrow().is_none() {
+            return;
+        }
+        self.table.queue_due(Instant::now(), tenants(&self.context.reader));
+        self.revocations.resume(Instant::now());
+        while self.revocations.has_room() {
+            let Some(id) = self.table.next_expired() else { return };
+            self.revoke(id, size_of_end(&self.context.reader, id));
+        }
+    }
+
+    /// Adds the revocation of an expired lease to the line for its `weight`.
+    fn revoke(&mut self, id: LeaseId, weight: i64) {
+        let (Some(term), reader) = (*self.leading.borrow(), &self.context.reader) else { return };
+        let owner = reader.lease(id).map(|lease| lease.owner).unwrap_or_default();
+        // The state may be ahead of the table, and have a new lease with this id. Its batch then replaces the expired lease.
+        if reader.lease_granted_at(id).is_some_and(|at| at > self.told) {
+            return self.table.retry_at(id, Instant::now() + RETRY_AFTER);
+        }
+        let (proposer, line) =
+            (Arc::clone(&self.context.proposer), Bytes::from(Identity::tenant_in(&owner).to_owned()));
+        let expire = Command::LeaseExpire { id, stay: proposer.ids().lease(), owner };
+        let revoke = async move { proposer.propose_in_term(term, expire, weight >= LONG).await.map(drop) };
+        if weight >= LONG {
+            self.revocations.add_long(&line, id, revoke, wait_for_flush(reader.clone()));
+        } else if weight > DataSize::SMALL_LEASE_WEIGHT_MAX {
+            self.revocations.add_medium(&line, id, weight, revoke);
+        } else {
+            self.revocations.add_short(id, revoke);
+        }
+    }
+
+    fn revoked(&mut self, id: LeaseId, result: Result<(), Error>) {
+        match result {
+            // The batch of the revocation removes the lease from the table.
+            Ok(()) => drop(self.context.metrics.leases_expired.fetch_add(1, Ordering::Relaxed)),
+            Err(Error::Rejected(Rejection::NeedsTurn)) if self.table.is_ending(id) => self.revoke(id, LONG),
+            Err(Error::Rejected(Rejection::NeedsTurn)) => {}
+            // The owner was deleted meanwhile, or a new lease has this id.
+            Err(Error::Rejected(Rejection::LeaseNotFound)) if self.context.reader.has_lease(id) => {
+                self.table.retry_at(id, Instant::now() + RETRY_AFTER);
+            }
+            Err(Error::Rejected(Rejection::LeaseNotFound)) => self.forget(id),
+            Err(error) => {
+                tracing::warn!(lease = id.get(), %error, "could not revoke an expired lease, will try again");
+                self.table.retry_at(id, Instant::now() + RETRY_AFTER);
+            }
+        }
+    }
+
+    fn checkpoint_due(&mut self) {
+        let Some(term) = *self.leading.borrow() else { return };
+        let proposer = Arc::clone(&self.context.proposer);
+        self.checkpoints.propose_due(&mut self.table, Instant::now(), move |checkpoints| {
+            let command = Command::LeaseCheckpoint(checkpoints);
+            Box::pin(async move { proposer.propose_as_leader(term, command).await.map(|(index, _)| index) })
+        });
+    }
+}
+
+/// Returns a function that finds the tenant of a lease.
+fn tenants(reader: &Reader) -> impl Fn(LeaseId) -> String {
+    move |id| reader.lease(id).map(|lease| Identity::tenant_in(&lease.owner).to_owned()).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests;

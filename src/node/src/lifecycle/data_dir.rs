@@ -1,0 +1,262 @@
+//! Content of a data directory besides log and state, and the exchange of these two.
+//!
+//! ```text
+//! wal, state       the member's log and state
+//! id               the id of a member without a log (consensus)
+//! left             marks log and state as useless: the next start sets them aside
+//! gone/            log and state that were set aside; deleted once the member has caught up without them
+//! next/            log and state of a new cluster that this member begins alone; valid once it contains a file `complete`
+//! recover          requests that the next start continues alone
+//! forced           marks that a start has continued alone: the flag has no effect while this file exists
+//! ```
+//!
+//! Each move is one rename. If a process ends between two moves, the next start does the others.
+
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::DirBuilderExt;
+use std::path::{Path, PathBuf};
+
+use crate::lifecycle::failure::Failure;
+use crate::lifecycle::log_dir::{CURRENT, move_dir, sync_folder_of};
+
+pub(crate) const LOG: &str = "wal";
+pub(crate) const STATE: &str = "state";
+pub(crate) const NEXT: &str = "next";
+const GONE: &str = "gone";
+const COMPLETE: &str = "complete";
+const LEFT: &str = "left";
+const RECOVER: &str = "recover";
+const FORCED: &str = "forced";
+
+/// A member's data directory.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct DataDir<'a>(pub(crate) &'a Path);
+
+impl DataDir<'_> {
+    fn at(self, name: &str) -> PathBuf {
+        self.0.join(name)
+    }
+
+    /// Creates the directory, readable only by its owner.
+    pub(crate) fn create(self) -> Result<(), Failure> {
+        if self.at("member").exists() {
+            return Err(Failure::EtcdData { path: self.0.to_owned() });
+        }
+        let made = fs::DirBuilder::new().recursive(true).mode(0o700).create(self.0);
+        made.map_err(|source| {
+            // A file in its place is reported as `AlreadyExists`.
+            let is_file = source.kind() == io::ErrorKind::AlreadyExists;
+            let source = if is_file { io::ErrorKind::NotADirectory.into() } else { source };
+            Failure::DataDir { path: self.0.to_owned(), source }
+        })
+    }
+
+    /// Finishes the moves that an earlier process has begun. Nothing in the directory may be in use.
+    pub(crate) fn settle(self) -> io::Result<()> {
+        if self.at(NEXT).join(COMPLETE).exists() {
+            self.take_next()?;
+        }
+        self.discard(NEXT)?;
+        if self.at(LEFT).exists() {
+            self.set_aside(LOG)?;
+            self.set_aside(STATE)?;
+            fs::remove_file(self.at(LEFT))?;
+            sync_folder_of(&self.at(LEFT))?;
+        }
+        Ok(())
+    }
+
+    /// Marks log and state as useless. The next start sets them aside.
+    pub(crate) fn leave(self) -> io::Result<()> {
+        self.forget()?;
+        note(&self.at(LEFT))
+    }
+
+    /// Whether data were set aside.
+    pub(crate) fn has_left(self) -> bool {
+        self.at(GONE).exists()
+    }
+
+    /// Directories that can contain a log and a state: the current ones, and those that were set aside.
+    pub(crate) fn generations(self) -> [PathBuf; 2] {
+        [self.0.to_owned(), self.at(GONE)]
+    }
+
+    /// Deletes data that were set aside.
+    pub(crate) fn forget(self) -> io::Result<()> {
+        self.discard(GONE)
+    }
+
+    /// Deletes a folder with a log and a state, even if the log is on another disk.
+    fn discard(self, name: &str) -> io::Result<()> {
+        if let Ok(folder) = fs::read_link(self.at(name).join(LOG)) {
+            remove(&folder)?;
+        }
+        remove(&self.at(name))
+    }
+
+    /// Requests that the next start continues alone.
+    pub(crate) fn ask_to_recover(self) -> io::Result<()> {
+        note(&self.at(RECOVER))
+    }
+
+    /// Withdraws that request.
+    pub(crate) fn forget_request(self) -> io::Result<()> {
+        match fs::remove_file(self.at(RECOVER)) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+            Ok(()) | Err(_) => Ok(()),
+        }
+    }
+
+    /// Whether this start continues alone: that was requested, or this is the first start with the flag.
+    pub(crate) fn is_to_recover(self, has_flag: bool) -> io::Result<bool> {
+        let was_forced = self.at(FORCED).exists();
+        if was_forced && has_flag {
+            tracing::warn!("--force-new-cluster was obeyed before, and has no effect any more: remove it");
+        } else if was_forced {
+            fs::remove_file(self.at(FORCED))?;
+        }
+        Ok(self.at(RECOVER).exists() || has_flag && !was_forced)
+    }
+
+    /// Replaces the former log and state by those of the new cluster, which are in `next`.
+    pub(crate) fn begin_next(self) -> io::Result<()> {
+        self.forget()?;
+        File::open(self.at(NEXT))?.sync_all()?;
+        sync_folder_of(&self.at(NEXT))?;
+        note(&self.at(NEXT).join(COMPLETE))?;
+        self.settle()
+    }
+
+    fn take_next(self) -> io::Result<()> {
+        let next = self.at(NEXT);
+        // On a separate disk, the new log moves before its link. If the link is broken, the former log has moved too.
+        if next.join(LOG).exists() {
+            self.set_aside(LOG)?;
+        }
+        move_dir(&next.join(LOG), &self.at(LOG), CURRENT)?;
+        if next.join(STATE).exists() {
+            self.set_aside(STATE)?;
+            move_dir(&next.join(STATE), &self.at(STATE), CURRENT)?;
+        }
+        self.forget_request()?;
+        fs::rename(next.join(COMPLETE), self.at(FORCED))?;
+        sync_folder_of(&next)
+    }
+
+    fn set_aside(self, name: &str) -> io::Result<()> {
+        fs::create_dir_all(self.at(GONE))?;
+        move_dir(&self.at(name), &self.at(GONE).join(name), GONE)
+    }
+}
+
+/// Creates an empty file, durably.
+fn note(path: &Path) -> io::Result<()> {
+    File::create(path)?.sync_all()?;
+    sync_folder_of(path)
+}
+
+fn remove(path: &Path) -> io::Result<()> {
+    match disk::remove_dir_all(path) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+        Ok(()) | Err(_) => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::lifecycle::log_dir::link_dir;
+
+    fn fill(folder: &Path, content: &str) {
+        for name in [LOG, STATE] {
+            fs::create_dir_all(folder.join(name)).unwrap();
+            fs::write(folder.join(name).join("file"), content).unwrap();
+        }
+    }
+
+    fn contents(folder: &Path) -> [Option<String>; 2] {
+        [LOG, STATE].map(|name| fs::read_to_string(folder.join(name).join("file")).ok())
+    }
+
+    fn both(content: &str) -> [Option<String>; 2] {
+        [LOG, STATE].map(|_| Some(content.to_owned()))
+    }
+
+    #[test]
+    fn data_that_are_of_no_use_are_set_aside_once() {
+        let folder = tempfile::tempdir().unwrap();
+        let data = DataDir(folder.path());
+        for content in ["first", "second"] {
+            fill(folder.path(), content);
+            data.settle().unwrap();
+            assert_eq!(contents(folder.path()), both(content), "they stay where they are");
+            data.leave().unwrap();
+            // The state after an interrupted attempt.
+            data.set_aside(LOG).unwrap();
+            data.settle().unwrap();
+            assert_eq!((contents(folder.path()), contents(&data.at(GONE))), ([None, None], both(content)));
+            data.settle().unwrap();
+        }
+        assert!(data.has_left());
+        data.forget().unwrap();
+        assert!(!data.has_left());
+    }
+
+    #[test]
+    fn a_new_cluster_takes_the_place_of_the_former_one_wherever_it_was_broken_off() {
+        for broken_off_after in 0..4 {
+            let folder = tempfile::tempdir().unwrap();
+            let data = DataDir(folder.path());
+            data.ask_to_recover().unwrap();
+            fill(folder.path(), "former");
+            fill(&data.at(NEXT), "new");
+            note(&data.at(NEXT).join(COMPLETE)).unwrap();
+            let steps: [&dyn Fn() -> io::Result<()>; 3] =
+                [&|| data.set_aside(LOG), &|| move_dir(&data.at(NEXT).join(LOG), &data.at(LOG), CURRENT), &|| {
+                    data.set_aside(STATE)
+                }];
+            steps.iter().take(broken_off_after).for_each(|step| step().unwrap());
+            data.settle().unwrap();
+            assert_eq!((contents(folder.path()), contents(&data.at(GONE))), (both("new"), both("former")));
+            assert!(!data.at(NEXT).exists());
+            assert!(!data.is_to_recover(true).unwrap(), "the flag works once");
+            assert!(!data.is_to_recover(false).unwrap() && data.is_to_recover(true).unwrap(), "it was away meanwhile");
+        }
+    }
+
+    #[test]
+    fn a_new_log_on_a_disk_of_its_own_takes_its_place_wherever_that_was_broken_off() {
+        for broken_off_after in 0..4 {
+            let folder = tempfile::tempdir().unwrap();
+            let (data, disk) = (DataDir(folder.path()), folder.path().join("disk"));
+            fs::create_dir(data.at(NEXT)).unwrap();
+            for (log, name) in [(data.at(LOG), CURRENT), (data.at(NEXT).join(LOG), NEXT)] {
+                link_dir(&log, &disk, name).unwrap();
+                fs::write(log.join("file"), name).unwrap();
+            }
+            note(&data.at(NEXT).join(COMPLETE)).unwrap();
+            let steps: [&dyn Fn() -> io::Result<()>; 3] =
+                [&|| data.set_aside(LOG), &|| fs::rename(disk.join(NEXT), disk.join(CURRENT)), &|| {
+                    link_dir(&data.at(LOG), &disk, CURRENT)
+                }];
+            steps.iter().take(broken_off_after).for_each(|step| step().unwrap());
+            data.settle().unwrap();
+            let logs = [data.at(LOG), data.at(GONE).join(LOG)].map(|log| fs::read_to_string(log.join("file")).unwrap());
+            assert_eq!(logs, [NEXT, CURRENT]);
+            assert!(!data.at(NEXT).exists());
+        }
+    }
+
+    #[test]
+    fn a_new_cluster_that_is_not_complete_changes_nothing() {
+        let folder = tempfile::tempdir().unwrap();
+        let data = DataDir(folder.path());
+        fill(folder.path(), "former");
+        fill(&data.at(NEXT), "half");
+        data.settle().unwrap();
+        assert_eq!(contents(folder.path()), both("former"));
+        assert!(!data.at(NEXT).exists());
+    }
+}

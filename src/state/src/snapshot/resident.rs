@@ -1,0 +1,123 @@
+//! The part of a store that is always in memory: head, membership, cleanup cursor, leases, facts, and namespaces with
+//! quotas.
+//!
+//! It is loaded record by record, in the order of the store, when a store is opened or arrives in chunks.
+
+use std::ops::Bound;
+
+use bytes::Bytes;
+use model::{Level, Revision};
+
+use crate::Fault;
+use crate::facts::Facts;
+use crate::facts::lease::LeaseTable;
+use crate::facts::tenants::Tenants;
+use crate::format::{self, Cursor, Head};
+use crate::read::key_counts::KeyCounts;
+use crate::storage::{Storage, View};
+
+/// The part of a store that is always in memory.
+#[derive(Debug)]
+pub(crate) struct Resident {
+    pub(crate) head: Head,
+    pub(crate) membership: Bytes,
+    pub(crate) cursor: Cursor,
+    pub(crate) leases: LeaseTable,
+    pub(crate) facts: Facts,
+    pub(crate) tenants: Tenants,
+    pub(crate) key_counts: KeyCounts,
+}
+
+impl Resident {
+    /// Loads it from a store. A new store gets its marks first.
+    pub(crate) fn open(storage: &dyn Storage) -> Result<Self, Fault> {
+        let view = storage.view();
+        if view.get(&format::MAGIC_KEY)?.is_some() {
+            return Self::load(&*view);
+        }
+        if view.range(Bound::Unbounded, Bound::Unbounded).next().is_some() {
+            return Err(Fault::ForeignData);
+        }
+        // Written first: an interrupted first flush leaves data on the later partitions, and the mark identifies it as
+        // ours.
+        let head = Head {
+            level: Level::default(),
+            applied: None,
+            revision: Revision::FIRST,
+            compact_revision: Revision::ZERO,
+            live_bytes: 0,
+        };
+        let marks = format::marks(&head);
+        #[cfg(feature = "seeded-bugs")]
+        let marks = marks.into_iter().filter(|_| !model::seeded_bug("store that gets its mark with its first flush"));
+        storage.ingest(&mut marks.into_iter())?;
+        Ok(Self {
+            head,
+            membership: Bytes::new(),
+            cursor: Cursor::default(),
+            leases: LeaseTable::default(),
+            facts: Facts::default(),
+            tenants: Tenants::default(),
+            key_counts: KeyCounts::default(),
+        })
+    }
+
+    fn load(view: &dyn View) -> Result<Self, Fault> {
+        let mut loader = ResidentLoader::default();
+        let (start, end) = format::RESIDENT;
+        for entry in view.range(start, end) {
+            let (key, record) = entry?;
+            loader.take(&key, &record)?;
+        }
+        if let Some(record) = view.get(&format::CURSOR_KEY)? {
+            loader.take(&format::CURSOR_KEY, &record)?;
+        }
+        loader.finish()
+    }
+}
+
+/// The records loaded so far.
+#[derive(Debug, Default)]
+pub(crate) struct ResidentLoader {
+    is_marked: bool,
+    head: Option<Head>,
+    membership: Bytes,
+    cursor: Cursor,
+    leases: LeaseTable,
+    facts: Facts,
+    tenants: Tenants,
+    key_counts: KeyCounts,
+}
+
+impl ResidentLoader {
+    /// Loads a record, if it belongs to this part. The mark has to come first.
+    pub(crate) fn take(&mut self, key: &Bytes, record: &Bytes) -> Result<(), Fault> {
+        if *key == format::MAGIC_KEY && *record == format::MAGIC {
+            self.is_marked = true;
+        } else if !self.is_marked {
+            return Err(Fault::ForeignData);
+        } else if *key == format::HEAD_KEY {
+            self.head = Some(Head::decode(record)?);
+        } else if *key == format::MEMBERSHIP_KEY {
+            self.membership = Bytes::copy_from_slice(record);
+        } else if *key == format::CURSOR_KEY {
+            self.cursor = Cursor::decode(record)?;
+        } else if format::is_fact(key) {
+            self.facts.load(key, record)?;
+        } else if format::is_tenant(key) {
+            self.tenants.load(key, record)?;
+        } else if format::is_key_count(key) {
+            self.key_counts.load(key, record)?;
+        } else {
+            self.leases.load(key, record)?;
+        }
+        Ok(())
+    }
+
+    /// Completes it after the last record.
+    pub(crate) fn finish(self) -> Result<Resident, Fault> {
+        let Self { is_marked: _, head, membership, cursor, leases, facts, tenants, key_counts } = self;
+        let head = head.ok_or(Fault::Damaged("no head"))?;
+        Ok(Resident { head, membership, cursor, leases, facts, tenants, key_counts })
+    }
+}

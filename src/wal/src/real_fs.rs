@@ -1,0 +1,126 @@
+//! The operating system's file system behind the port of `fs`.
+//!
+//! Only the owner can read the files (0600, directories 0700), because a log contains secrets of the cluster's users.
+
+use std::fs::{DirBuilder, OpenOptions, TryLockError};
+use std::io;
+use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt};
+use std::path::Path;
+use std::sync::Arc;
+
+use rustix::fs::{FallocateFlags, fallocate};
+use rustix::io::Errno;
+
+use crate::fs::{Access, File, Fs, Lock};
+
+/// Number of zeros in one write, where the file system cannot reserve space.
+const ZERO_CHUNK: usize = 64 * 1024;
+
+/// The operating system's file system.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct RealFs;
+
+#[derive(Debug)]
+struct RealFile(std::fs::File);
+
+#[derive(Debug)]
+struct RealLock {
+    _file: std::fs::File,
+}
+
+impl Lock for RealLock {}
+
+impl Fs for RealFs {
+    fn create_dir(&self, dir: &Path) -> io::Result<()> {
+        DirBuilder::new().recursive(true).mode(0o700).create(dir)
+    }
+
+    fn list(&self, dir: &Path) -> io::Result<Vec<String>> {
+        let mut names = std::fs::read_dir(dir)?
+            .map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned()))
+            .collect::<io::Result<Vec<_>>>()?;
+        names.sort_unstable();
+        Ok(names)
+    }
+
+    fn create(&self, path: &Path) -> io::Result<Arc<dyn File>> {
+        let file = OpenOptions::new().read(true).write(true).create(true).truncate(true).mode(0o600).open(path)?;
+        Ok(Arc::new(RealFile(file)))
+    }
+
+    fn open(&self, path: &Path, access: Access) -> io::Result<Arc<dyn File>> {
+        let file = OpenOptions::new().read(true).write(access == Access::ReadWrite).open(path)?;
+        Ok(Arc::new(RealFile(file)))
+    }
+
+    fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
+        std::fs::rename(from, to)
+    }
+
+    fn unlink(&self, path: &Path) -> io::Result<()> {
+        std::fs::remove_file(path)
+    }
+
+    fn fsync_dir(&self, dir: &Path) -> io::Result<()> {
+        std::fs::File::open(dir)?.sync_all()
+    }
+
+    fn lock(&self, path: &Path) -> io::Result<Option<Box<dyn Lock>>> {
+        let file = OpenOptions::new().write(true).create(true).truncate(false).mode(0o600).open(path)?;
+        match file.try_lock() {
+            Ok(()) => Ok(Some(Box::new(RealLock { _file: file }))),
+            Err(TryLockError::WouldBlock) => Ok(None),
+            Err(TryLockError::Error(error)) => Err(error),
+        }
+    }
+}
+
+impl File for RealFile {
+    fn size(&self) -> io::Result<u64> {
+        Ok(self.0.metadata()?.len())
+    }
+
+    fn preallocate(&self, bytes: u64) -> io::Result<()> {
+        match fallocate(&self.0, FallocateFlags::empty(), 0, bytes) {
+            Ok(()) => Ok(()),
+            // Some file systems cannot reserve space (NFS, ZFS). Zeros take the same space and read the same.
+            Err(Errno::OPNOTSUPP | Errno::NOSYS) => self.fill_with_zeros(bytes),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<usize> {
+        self.0.write_at(bytes, offset)
+    }
+
+    fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<usize> {
+        self.0.read_at(buffer, offset)
+    }
+
+    fn fdatasync(&self) -> io::Result<()> {
+        self.0.sync_data()
+    }
+}
+
+/// Frees the space of a deleted file gradually when its last handle is dropped.
+impl Drop for RealFile {
+    fn drop(&mut self) {
+        if self.0.metadata().is_ok_and(|metadata| metadata.nlink() == 0)
+            && let Ok(file) = self.0.try_clone()
+        {
+            disk::file(file);
+        }
+    }
+}
+
+impl RealFile {
+    fn fill_with_zeros(&self, bytes: u64) -> io::Result<()> {
+        let mut offset = self.size()?;
+        while offset < bytes {
+            let chunk = usize::try_from(bytes - offset).map_or(ZERO_CHUNK, |left| left.min(ZERO_CHUNK));
+            self.0.write_all_at(&[0; ZERO_CHUNK][..chunk], offset)?;
+            offset += chunk as u64;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,263 @@
+//! Index of keys and ranges. It finds all values whose range contains a key.
+//!
+//! Single keys are in a hash map. Ranges are in a treap, a search tree that random priorities keep balanced. It is ordered by (start, end). Each node
+//! stores which node of its subtree ends last, so a lookup skips subtrees that end before the key. Equal ranges share a node. Insertion and removal
+//! cost O(log n), and a lookup O(log n + results), in all but contrived cases. A treap is the smallest balanced tree that can store such a mark. All
+//! nodes are in one vector and refer to each other by index, so there is no unsafe code and little to allocate.
+
+use std::cmp::Ordering;
+use std::collections::{BTreeSet, HashMap};
+use std::hash::{BuildHasher, RandomState};
+
+use bytes::Bytes;
+use model::KeyRange;
+
+pub(crate) struct IntervalIndex<V> {
+    singles: HashMap<Bytes, Values<V>>,
+    nodes: Vec<Node<V>>,
+    vacant: Vec<u32>,
+    root: u32,
+    /// Secret of the priorities. A client that could predict them could make the tree a chain.
+    random: RandomState,
+    /// Number of priorities so far.
+    drawn: u64,
+}
+
+/// No node.
+const NIL: u32 = u32::MAX;
+
+struct Node<V> {
+    start: Bytes,
+    /// First key after the range; `None` if it has no end.
+    end: Option<Bytes>,
+    values: Values<V>,
+    left: u32,
+    right: u32,
+    /// Not lower than those of both children.
+    priority: u32,
+    /// The node of this subtree whose range ends last.
+    farthest: u32,
+}
+
+/// The values with the same key or range: mostly one.
+enum Values<V> {
+    One(V),
+    Many(BTreeSet<V>),
+}
+
+impl<V: Copy + Ord> IntervalIndex<V> {
+    pub(crate) fn new() -> Self {
+        Self {
+            singles: HashMap::new(),
+            nodes: Vec::new(),
+            vacant: Vec::new(),
+            root: NIL,
+            random: RandomState::new(),
+            drawn: 0,
+        }
+    }
+
+    /// Adds a value with its range. The range must not be empty, and must not have this value yet.
+    pub(crate) fn insert(&mut self, range: &KeyRange, value: V) {
+        let (start, end) = match range {
+            KeyRange::Single(key) => {
+                self.singles.entry(key.clone()).and_modify(|values| values.insert(value)).or_insert(Values::One(value));
+                return;
+            }
+            KeyRange::From(start) => (start, None),
+            KeyRange::Span { start, end } => (start, Some(end)),
+        };
+        if let Some(node) = self.find(start, end) {
+            self.nodes[node as usize].values.insert(value);
+            return;
+        }
+        let node = self.new_node(start.clone(), end.cloned(), value);
+        let (before, after) = self.split(self.root, node);
+        let before = self.merge(before, node);
+        self.root = self.merge(before, after);
+    }
+
+    /// Removes a value that was added with this range.
+    pub(crate) fn remove(&mut self, range: &KeyRange, value: V) {
+        let (start, end) = match range {
+            KeyRange::Single(key) => {
+                if self.singles.get_mut(key).is_some_and(|values| values.remove(value)) {
+                    self.singles.remove(key);
+                }
+                return;
+            }
+            KeyRange::From(start) => (start, None),
+            KeyRange::Span { start, end } => (start, Some(end)),
+        };
+        let Some(node) = self.find(start, end) else { return };
+        if self.nodes[node as usize].values.remove(value) {
+            self.root = self.detach(self.root, node);
+            self.nodes[node as usize].start = Bytes::new();
+            self.nodes[node as usize].end = None;
+            self.vacant.push(node);
+        }
+    }
+
+    /// Calls `found` for every value whose range holds `key`. The order does not depend on the random shape of the tree.
+    pub(crate) fn visit(&self, key: &[u8], mut found: impl FnMut(V)) {
+        if let Some(values) = self.singles.get(key) {
+            values.visit(&mut found);
+        }
+        self.visit_ranges(self.root, key, &mut found);
+    }
+
+    fn visit_ranges(&self, root: u32, key: &[u8], found: &mut impl FnMut(V)) {
+        let Some(node) = self.nodes.get(root as usize) else { return };
+        if !ends_after(self.nodes[node.farthest as usize].end.as_ref(), key) {
+            return;
+        }
+        self.visit_ranges(node.left, key, found);
+        // Everything to the right starts even later.
+        if node.start.as_ref() > key {
+            return;
+        }
+        if ends_after(node.end.as_ref(), key) {
+            node.values.visit(found);
+        }
+        self.visit_ranges(node.right, key, found);
+    }
+
+    fn find(&self, start: &Bytes, end: Option<&Bytes>) -> Option<u32> {
+        let mut at = self.root;
+        while let Some(node) = self.nodes.get(at as usize) {
+            at = match compare((start, end), (&node.start, node.end.as_ref())) {
+                Ordering::Less => node.left,
+                Ordering::Greater => node.right,
+                Ordering::Equal => return Some(at),
+            };
+        }
+        None
+    }
+
+    fn new_node(&mut self, start: Bytes, end: Option<Bytes>, value: V) -> u32 {
+        let priority = self.next_priority();
+        let node = Node { start, end, values: Values::One(value), left: NIL, right: NIL, priority, farthest: NIL };
+        let place = self.vacant.pop().unwrap_or_else(|| u32::try_from(self.nodes.len()).unwrap_or(NIL));
+        assert!(place != NIL, "memory ends before four billion ranges");
+        if place as usize == self.nodes.len() {
+            self.nodes.push(node);
+        } else {
+            self.nodes[place as usize] = node;
+        }
+        self.nodes[place as usize].farthest = place;
+        place
+    }
+
+    fn next_priority(&mut self) -> u32 {
+        self.drawn += 1;
+        (self.random.hash_one(self.drawn) >> 32) as u32
+    }
+
+    /// Splits a subtree into the nodes before `pivot` and those after it. `pivot` is not part of the subtree.
+    fn split(&mut self, root: u32, pivot: u32) -> (u32, u32) {
+        if root == NIL {
+            return (NIL, NIL);
+        }
+        if self.compare_nodes(root, pivot) == Ordering::Less {
+            let (before, after) = self.split(self.nodes[root as usize].right, pivot);
+            self.nodes[root as usize].right = before;
+            self.mark(root);
+            (root, after)
+        } else {
+            let (before, after) = self.split(self.nodes[root as usize].left, pivot);
+            self.nodes[root as usize].left = after;
+            self.mark(root);
+            (before, root)
+        }
+    }
+
+    /// Joins two subtrees. All nodes of `before` come before those of `after`.
+    fn merge(&mut self, before: u32, after: u32) -> u32 {
+        if before == NIL || after == NIL {
+            return if before == NIL { after } else { before };
+        }
+        if self.nodes[before as usize].priority >= self.nodes[after as usize].priority {
+            self.nodes[before as usize].right = self.merge(self.nodes[before as usize].right, after);
+            self.mark(before);
+            before
+        } else {
+            self.nodes[after as usize].left = self.merge(before, self.nodes[after as usize].left);
+            self.mark(after);
+            after
+        }
+    }
+
+    /// Removes `node` from the subtree, and returns the new root.
+    fn detach(&mut self, root: u32, node: u32) -> u32 {
+        let (left, right) = (self.nodes[root as usize].left, self.nodes[root as usize].right);
+        match self.compare_nodes(node, root) {
+            Ordering::Equal => return self.merge(left, right),
+            Ordering::Less => self.nodes[root as usize].left = self.detach(left, node),
+            Ordering::Greater => self.nodes[root as usize].right = self.detach(right, node),
+        }
+        self.mark(root);
+        root
+    }
+
+    /// Updates the mark of a node: it names the node of the subtree that ends last.
+    fn mark(&mut self, root: u32) {
+        let node = &self.nodes[root as usize];
+        let mut farthest = root;
+        for child in [node.left, node.right] {
+            let Some(child) = self.nodes.get(child as usize) else { continue };
+            let (candidate, best) = (&self.nodes[child.farthest as usize], &self.nodes[farthest as usize]);
+            if compare_ends(candidate.end.as_ref(), best.end.as_ref()) == Ordering::Greater {
+                farthest = child.farthest;
+            }
+        }
+        self.nodes[root as usize].farthest = farthest;
+    }
+
+    fn compare_nodes(&self, a: u32, b: u32) -> Ordering {
+        let (a, b) = (&self.nodes[a as usize], &self.nodes[b as usize]);
+        compare((&a.start, a.end.as_ref()), (&b.start, b.end.as_ref()))
+    }
+}
+
+impl<V: Copy + Ord> Values<V> {
+    fn insert(&mut self, value: V) {
+        match self {
+            Self::One(first) => *self = Self::Many(BTreeSet::from([*first, value])),
+            Self::Many(values) => _ = values.insert(value),
+        }
+    }
+
+    /// Removes a value. Returns whether no value is left.
+    fn remove(&mut self, value: V) -> bool {
+        match self {
+            Self::One(last) => *last == value,
+            Self::Many(values) => {
+                values.remove(&value);
+                values.is_empty()
+            }
+        }
+    }
+
+    fn visit(&self, found: &mut impl FnMut(V)) {
+        match self {
+            Self::One(value) => found(*value),
+            Self::Many(values) => values.iter().for_each(|&value| found(value)),
+        }
+    }
+}
+
+fn ends_after(end: Option<&Bytes>, key: &[u8]) -> bool {
+    end.is_none_or(|end| end.as_ref() > key)
+}
+
+fn compare(a: (&Bytes, Option<&Bytes>), b: (&Bytes, Option<&Bytes>)) -> Ordering {
+    a.0.cmp(b.0).then_with(|| compare_ends(a.1, b.1))
+}
+
+/// Compares two ends. A missing end is greater than every end.
+fn compare_ends(a: Option<&Bytes>, b: Option<&Bytes>) -> Ordering {
+    (a.is_none(), a).cmp(&(b.is_none(), b))
+}
+
+#[cfg(test)]
+mod tests;
